@@ -93,6 +93,8 @@ libfs_a_SOURCES = \
 	fs/util/invalidation_map.h \
 	fs/util/line.c \
 	fs/util/line.h \
+	fs/util/read_plan.c \
+	fs/util/read_plan.h \
 	fs/util/shared_buf.c \
 	fs/util/shared_buf.h \
 	fs/util/tree.c \

@@ -125,6 +125,9 @@ int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
 /* Like blob_get, but only from the local disk. */
 int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
+/* The same for part of a chunk; see chunk_get_range. */
+int blob_get_local_range(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct chunk_range range, uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Replicate the chunks of l to a majority of the voters where necessary, and
  * restart their grace periods. That includes those that blob_get rebuilds.
  * Fails like blob_put, or with TALLY_ECORRUPT if a chunk exists nowhere. */

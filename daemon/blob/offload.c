@@ -151,17 +151,18 @@ int offload_put(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
 }
 
 int offload_get_local(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
-    uint8_t *buf, uint32_t *out_len)
+    struct chunk_range range, uint8_t *buf, uint32_t *out_len)
 {
-	return chunk_cache_get(o->cache, hash, buf, out_len)
+	return chunk_cache_get_range(o->cache, hash, range, buf, out_len)
 		   ? 0
-		   : chunk_get_fast(o->blob->chunks, hash, buf, out_len);
+		   : chunk_get_range(
+			 o->blob->chunks, hash, range, buf, out_len);
 }
 
 int offload_get(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len)
 {
-	if (offload_get_local(o, hash, buf, out_len) == 0)
+	if (offload_get_local(o, hash, CHUNK_WHOLE, buf, out_len) == 0)
 		return 0;
 	lanes_wait(o, hash, 1);
 	if (chunk_cache_get(o->cache, hash, buf, out_len))

@@ -30,9 +30,9 @@ int offload_put(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
  * but not from a peer. Fails with TALLY_ENOTFOUND or TALLY_ECORRUPT. */
 int offload_get(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
-/* Like offload_get, but only from this node's disk. */
+/* Like chunk_get_range, from the cache or the rest of this node's disk. */
 int offload_get_local(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
-    uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
+    struct chunk_range range, uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Start downloading a chunk into the cache, if a thread is idle. */
 void offload_prefetch(struct offload *o, const uint8_t hash[BLOB_HASH_LEN]);
 /* Give each of the n chunks a live copy. Fails with TALLY_ECORRUPT if one

@@ -397,8 +397,15 @@ static void log_corrupt_chunk(const uint8_t hash[BLOB_HASH_LEN], int err)
 int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len)
 {
-	return b->offload ? offload_get_local(b->offload, hash, buf, out_len)
-			  : chunk_get_fast(b->chunks, hash, buf, out_len);
+	return blob_get_local_range(b, hash, CHUNK_WHOLE, buf, out_len);
+}
+
+int blob_get_local_range(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct chunk_range range, uint8_t *buf, uint32_t *out_len)
+{
+	return b->offload
+		   ? offload_get_local(b->offload, hash, range, buf, out_len)
+		   : chunk_get_range(b->chunks, hash, range, buf, out_len);
 }
 
 int blob_get_whole(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],

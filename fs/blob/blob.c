@@ -32,7 +32,7 @@ enum {
 };
 
 /* What a request for the chunk list also verifies. */
-enum verify { VERIFY_NOTHING, VERIFY_QUORUM, VERIFY_PATH };
+enum verify { VERIFY_NOTHING, VERIFY_QUORUM };
 
 /* inode.data, from the first open or truncation. */
 struct blob {
@@ -52,10 +52,11 @@ struct blob {
 	/* Protected by the I/O lock. */
 	struct pending *pending; /* equals base unless is_dirty; may be NULL */
 	struct edits edits;
-	tally_msec created_ms; /* with O_EXCL; 0 after the first check */
-	bool is_checked;       /* a quorum was seen since the last commit ... */
-	uint64_t size_max;     /* ... and the quota allowed this size */
-	bool is_unavailable;   /* ... but the bucket was unreachable */
+	uint64_t opened_generation; /* at the last load_named() */
+	tally_msec created_ms;      /* with O_EXCL; 0 after the first check */
+	bool is_checked;     /* a quorum was seen since the last commit ... */
+	uint64_t size_max;   /* ... and the quota allowed this size */
+	bool is_unavailable; /* ... but the bucket was unreachable */
 	bool has_failed;
 	bool is_owed;     /* the edits were made before any removal was known */
 	bool is_in_doubt; /* an attempt to commit them may have succeeded */
@@ -120,9 +121,7 @@ static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
 	struct shared_buf *base = blob_of(n)->base;
 	struct shared_buf *known =
 	    base && base->attr.ino == n->ino ? base : NULL;
-	int err = verify == VERIFY_PATH ? entry_read_named(fs, c, n, known, out)
-					: entry_read(fs, c, n, known,
-					      verify == VERIFY_QUORUM, out);
+	int err = entry_read(fs, c, n, known, verify == VERIFY_QUORUM, out);
 
 	if (err)
 		return err;
@@ -220,22 +219,29 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 		pages_drop(n, &b->pages);
 }
 
-/* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
-static int load(
-    struct fs *fs, struct caller *c, struct inode *n, enum verify verify)
+/* Like install(), for a version that was current after that many grants. */
+static void install_current(
+    struct fs *fs, struct inode *n, struct shared_buf *new, uint64_t grants)
 {
 	struct blob *b = blob_of(n);
-	uint64_t grants = fs->grants;
-	struct shared_buf *new;
-	int err = fetch_list(fs, c, n, verify, &new);
 
-	if (err)
-		return err;
 	install(fs, n, new);
 	inode_lock(n);
 	b->grants = grants;
 	inode_unlock(n);
-	return 0;
+}
+
+/* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
+static int load(
+    struct fs *fs, struct caller *c, struct inode *n, enum verify verify)
+{
+	uint64_t grants = fs->grants;
+	struct shared_buf *new;
+	int err = fetch_list(fs, c, n, verify, &new);
+
+	if (!err)
+		install_current(fs, n, new, grants);
+	return err;
 }
 
 /* --- committing, with the I/O lock held */
@@ -793,6 +799,21 @@ static bool has_outdated_base(const struct inode *n, const struct blob *b)
 	return b->base->attr.revision < n->attr.last.revision;
 }
 
+/* Like load(), but without a request if the feed shows no change up to the last
+ * lock. A database takes a lock for every query. */
+static int load_if_changed(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct shared_buf *base = blob_of(n)->base;
+	const uint64_t grants = fs->grants;
+	struct tally_attr unused;
+
+	if (!base || !attr_cache_get(fs, n, &unused) ||
+	    !attr_cache_was_current(fs, n, &base->attr, fs->granted_revision))
+		return load(fs, c, n, VERIFY_NOTHING);
+	install_current(fs, n, shared_buf_ref(base), grants);
+	return 0;
+}
+
 /* Load a newer version if a lock demands it, or if the attributes show one. A
  * lock on any file can protect this one. */
 static int update(
@@ -817,7 +838,7 @@ static int update(
 	if (!err && b->is_dirty && is_locked)
 		err = update_pending(fs, c, n);
 	else if (!err)
-		err = load(fs, c, n, VERIFY_NOTHING);
+		err = load_if_changed(fs, c, n);
 	if (err && was_locked)
 		b->must_load = true;
 	inode_end_io(n);
@@ -903,6 +924,8 @@ static int blob_getattr(
 	may_cache = fs->cache[n->space] && !count_writers(n) &&
 		    !n->is_superseded && !n->rebinds;
 	entry_stat(fs, n, &attr, may_cache, out);
+	if (may_cache && attr.size > FS_IO_BLOCK)
+		out->st.st_blksize = FS_READ_BLOCK;
 	/* Without a feed, each read from the page cache would cost a request.
 	 */
 	if (may_cache &&
@@ -932,6 +955,20 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	return err;
 }
 
+/* The I/O lock is held. */
+static int read_pending(struct caller *c, struct handle *h, uint64_t offset,
+    size_t len, struct file_data *out)
+{
+	const struct blob_file *f = h->data;
+	struct pending *d = blob_of(h->inode)->pending;
+	struct blob_list list;
+
+	/* The pending upload would fetch whole chunks. */
+	if (pending_is_stored(d, offset, len, &list))
+		return reader_read(f->reader, c, &list, offset, len, out);
+	return pending_read(d, c, offset, len, &out->buf);
+}
+
 static int read_once(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
@@ -953,8 +990,7 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 			return err;
 		uses_pending = b->pending != NULL;
 		if (uses_pending)
-			err =
-			    pending_read(b->pending, c, offset, len, &out->buf);
+			err = read_pending(c, h, offset, len, out);
 		inode_end_io(n);
 	}
 	if (!err && !uses_pending)
@@ -1111,8 +1147,38 @@ static bool has_unverified_path(const struct caller *c, const struct handle *h)
 	       entry_must_verify_path(c, h->inode);
 }
 
+/* Like load(), but also verify n's path, and give the reader the head of
+ * content that the kernel cannot have cached yet. */
+static int load_named(
+    struct fs *fs, struct caller *c, struct inode *n, struct reader *reader)
+{
+	struct blob *b = blob_of(n);
+	const uint64_t grants = fs->grants;
+	const bool may_be_cached =
+	    fs->cache[n->space] && b->opened_generation == b->generation;
+	struct shared_buf *new = NULL;
+	struct tally_buf head = {0};
+	struct blob_list list;
+	int err = entry_read_named(
+	    fs, c, n, may_be_cached ? b->base : NULL, &head, &new);
+
+	if (!err)
+		err = chunk_list_check(c, new);
+	if (err) {
+		shared_buf_unref(new);
+		tally_buf_fini(&head);
+		return err;
+	}
+	list = chunk_list_of(new);
+	reader_set_head(reader, &list, &head);
+	install_current(fs, n, new, grants);
+	b->opened_generation = b->generation;
+	return 0;
+}
+
 /* Find the version that h starts with, with the I/O lock held. */
-static int open_version(struct fs *fs, struct caller *c, struct handle *h)
+static int open_version(
+    struct fs *fs, struct caller *c, struct handle *h, struct reader *reader)
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
@@ -1127,8 +1193,9 @@ static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
 		return set_base_to_list(n, &(struct blob_list){0}, &attr);
 	if (!b->is_dirty && !((h->flags & O_CREAT) && n->is_removed))
-		err = load(fs, c, n,
-		    has_unverified_path(c, h) ? VERIFY_PATH : VERIFY_NOTHING);
+		err = has_unverified_path(c, h)
+			  ? load_named(fs, c, n, reader)
+			  : load(fs, c, n, VERIFY_NOTHING);
 	if ((!err || err == TALLY_ESTALE) && inode_is_stale(n) &&
 	    !(h->flags & O_CREAT))
 		err = open_stale(fs, c, h);
@@ -1146,6 +1213,7 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
 	struct blob_file *f;
+	struct reader *reader;
 	int err = entry_open(fs, c, h);
 
 	if (!err)
@@ -1153,10 +1221,13 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		    handle_is_writable(h) ? TALLY_ENOQUORUM : TALLY_EAGAIN);
 	if (err)
 		return err;
-	err = open_version(fs, c, h);
-	if (!err) {
+	reader = reader_new(fs->remote);
+	err = open_version(fs, c, h, reader);
+	if (err) {
+		reader_free(reader);
+	} else {
 		f = h->data = tally_new(struct blob_file);
-		f->reader = reader_new(fs->remote);
+		f->reader = reader;
 		chunk_keepalive_add(
 		    fs->keepalive, &f->retained, h, list_of_handle);
 		f->generation = b->generation;

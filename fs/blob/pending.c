@@ -326,6 +326,24 @@ int pending_write(struct pending *d, struct caller *c, uint64_t offset,
 	return err;
 }
 
+bool pending_is_stored(
+    const struct pending *d, uint64_t offset, size_t len, struct blob_list *out)
+{
+	const uint64_t first = offset / BLOB_CHUNK;
+	uint64_t n = blob_chunks(d->size);
+
+	for (const struct buffer *b = d->buffers; b < d->buffers + BUFFERS; b++)
+		if (b->used && b->index >= first)
+			n = MIN(n, b->index);
+	for (const struct upload *u = d->uploads; u < d->uploads + UPLOADS; u++)
+		if (u->job.data.p && u->index >= first)
+			n = MIN(n, u->index);
+	*out = (struct blob_list){.size = MIN(d->size, n * BLOB_CHUNK),
+	    .n = (uint32_t)n,
+	    .hashes = d->hashes.p};
+	return !d->has_long_tail && MIN(offset + len, d->size) <= out->size;
+}
+
 int pending_read(struct pending *d, struct caller *c, uint64_t offset,
     size_t len, struct tally_buf *out)
 {

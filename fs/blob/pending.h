@@ -20,6 +20,11 @@ uint64_t pending_size(const struct pending *d);
 /* Append up to len bytes at offset to out. */
 int pending_read(struct pending *d, struct caller *c, uint64_t offset,
     size_t len, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Return true if the len bytes at offset lie in stored chunks that d does not
+ * hold in memory. A reader can then read them with *out, which describes the
+ * content up to the next chunk in memory and is valid until d is changed. */
+bool pending_is_stored(const struct pending *d, uint64_t offset, size_t len,
+    struct blob_list *out);
 /* Write at offset, filling a gap with zeros. *out_done is the number of bytes
  * written, also after a failure. */
 int pending_write(struct pending *d, struct caller *c, uint64_t offset,

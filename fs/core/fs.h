@@ -16,6 +16,9 @@
 enum {
 	FS_BLOCK = 4096,       /* unit of statfs(2) */
 	FS_IO_BLOCK = 1 << 20, /* st_blksize, so tools write a value at once */
+	/* That of a larger file that is read through the page cache. Python,
+	 * for example, reads st_blksize bytes after every seek. */
+	FS_READ_BLOCK = 16 << 10,
 	/* How long the kernel may cache attributes that the change feed
 	 * invalidates, and names that never change. */
 	FS_ATTR_MS = 3600000,

@@ -583,7 +583,7 @@ bool entry_must_verify_path(const struct caller *c, const struct inode *n)
 }
 
 int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
-    struct shared_buf *known, struct shared_buf **out)
+    struct shared_buf *known, struct tally_buf *head, struct shared_buf **out)
 {
 	struct remote_at at;
 
@@ -593,6 +593,7 @@ int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
 		return TALLY_ESTALE;
 	}
 	at.ino = n->ino;
+	at.head = head;
 	at.consistency = REMOTE_PREFER_NEWEST;
 	return read_at(fs, c, n, &at, known, out);
 }
@@ -670,7 +671,7 @@ static int entry_readlink(
 	if (n->kind != TALLY_KIND_SYMLINK)
 		err = TALLY_EINVAL;
 	else if (entry_must_verify_path(c, n))
-		err = entry_read_named(fs, c, n, known, &target);
+		err = entry_read_named(fs, c, n, known, NULL, &target);
 	else
 		err = entry_read(fs, c, n, known, false, &target);
 	if (!err)

@@ -76,9 +76,10 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 /* Return true if c must not rely on the cached names that have led to n. */
 bool entry_must_verify_path(const struct caller *c, const struct inode *n);
 /* Like entry_read(), but always ask, and return TALLY_ESTALE unless n still has
- * the path under which it is cached. */
+ * the path under which it is cached. head is as in struct remote_at. */
 int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
-    struct shared_buf *known, struct shared_buf **out) TALLY_MUST_CHECK;
+    struct shared_buf *known, struct tally_buf *head,
+    struct shared_buf **out) TALLY_MUST_CHECK;
 
 /* The common start of opening a regular file. For writing, it verifies the name
  * with a quorum, so that nothing is written to a file that was just replaced.

@@ -43,6 +43,9 @@ struct remote_at {
 	const char *point;        /* a past state; NULL = the present */
 	bool rebuild;             /* read that backup rather than the history */
 	struct remote_past *past; /* receives the details; may be NULL */
+	/* NULL, or a buffer without memory. remote_read gives it the first
+	 * bytes of a blob of one chunk, if the node sends them. */
+	struct tally_buf *head;
 	enum remote_consistency consistency;
 	uint64_t min_revision; /* 0 = everything this client has seen */
 };
@@ -182,6 +185,11 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 /* Replace the contents of out, reusing its memory. */
 int remote_chunk_get(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out) TALLY_MUST_CHECK;
+/* The same for *inout_len bytes from *inout_start on, or for the rest if that
+ * is 0. A node of 0.12.0 sends the whole chunk, and then both are set to 0. */
+int remote_chunk_get_range(struct remote *r, struct caller *c,
+    const uint8_t hash[BLOB_HASH_LEN], uint32_t *inout_start,
+    uint32_t *inout_len, struct tally_buf *out) TALLY_MUST_CHECK;
 /* Protect chunks from collection for another grace period. */
 int remote_chunks_retain(struct remote *r, struct caller *c,
     const struct blob_list *list) TALLY_MUST_CHECK;

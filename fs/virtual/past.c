@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/dir.h"
+#include "fs/util/read_plan.h"
 #include "fs/util/tree.h"
 #include "wire/api/point.h"
 
@@ -162,6 +163,8 @@ static int past_getattr(
 		return err;
 	attr.ino = ino_of(n->parent, n->name, &attr);
 	attr_to_stat(fs, &attr, &out->st);
+	if (attr.size > FS_IO_BLOCK)
+		out->st.st_blksize = FS_READ_BLOCK;
 	out->attr_ms = FS_ATTR_MS;
 	return 0;
 }
@@ -286,9 +289,10 @@ static int read_value(
 	return err ? translate(err) : out->err;
 }
 
-/* The part of an open file that was read last: a value, or a blob's chunk. */
+/* The part of an open file that was read last: a value, or a blob's range. */
 struct window {
 	pthread_mutex_t lock;
+	struct read_plan plan;
 	uint64_t offset;
 	struct tally_buf bytes;
 };
@@ -296,15 +300,16 @@ struct window {
 static int window_move(struct fs *fs, struct caller *c, struct inode *n,
     struct window *w, uint64_t offset)
 {
+	const struct read_range range = read_plan_range(&w->plan, offset);
 	struct address a;
 	int err = address_init(fs, &a, c, n);
 
 	if (err)
 		return err;
 	tally_buf_reset(&w->bytes);
-	w->offset = a.at.space ? offset - offset % BLOB_CHUNK : 0;
+	w->offset = a.at.space ? range.offset : 0;
 	err = a.at.space ? remote_blob_range(fs->remote, c, &a.at, w->offset,
-			       BLOB_CHUNK, &w->bytes)
+			       range.len, &w->bytes)
 			 : read_value(fs, c, n, &w->bytes);
 	if (!err && offset - w->offset >= w->bytes.len)
 		err = TALLY_EIO;
@@ -321,6 +326,8 @@ static int past_read(struct fs *fs, struct caller *c, struct handle *h,
 	int err = get_attr(fs, c, h->inode, &attr);
 
 	(void)pthread_mutex_lock(&w->lock);
+	if (!err)
+		read_plan_add(&w->plan, attr.size, offset, len);
 	while (!err && len && offset < attr.size) {
 		size_t n;
 

@@ -163,11 +163,18 @@ void chunk_cache_put(struct chunk_cache *c, const uint8_t hash[BLOB_HASH_LEN],
 bool chunk_cache_get(struct chunk_cache *c, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len)
 {
+	return chunk_cache_get_range(c, hash, CHUNK_WHOLE, buf, out_len);
+}
+
+bool chunk_cache_get_range(struct chunk_cache *c,
+    const uint8_t hash[BLOB_HASH_LEN], struct chunk_range range, uint8_t *buf,
+    uint32_t *out_len)
+{
 	struct cached *e;
 
 	if (!chunk_cache_touch(c, hash))
 		return false;
-	if (chunk_get_fast(c->files, hash, buf, out_len) == 0)
+	if (chunk_get_range(c->files, hash, range, buf, out_len) == 0)
 		return true;
 	pthread_mutex_lock(&c->lock);
 	e = cache_find(c, hash);

@@ -25,6 +25,10 @@ void chunk_cache_put(struct chunk_cache *c, const uint8_t hash[BLOB_HASH_LEN],
  * file is evicted and counts as a miss. */
 bool chunk_cache_get(struct chunk_cache *c, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len);
+/* The same for part of a chunk; see chunk_get_range. */
+bool chunk_cache_get_range(struct chunk_cache *c,
+    const uint8_t hash[BLOB_HASH_LEN], struct chunk_range range, uint8_t *buf,
+    uint32_t *out_len);
 /* Return whether the chunk is cached, and make it the most recently used. */
 bool chunk_cache_touch(
     struct chunk_cache *c, const uint8_t hash[BLOB_HASH_LEN]);

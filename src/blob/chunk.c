@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -91,6 +92,7 @@ int chunks_open(const char *dir, uint64_t min_free_bytes, struct chunks **out,
 	c->dir = tally_strdup(dir);
 	c->min_free_bytes = min_free_bytes;
 	(void)pthread_mutex_init(&c->lock, NULL);
+	(void)pthread_mutex_init(&c->sums_lock, NULL);
 	*out = c;
 	return 0;
 }
@@ -100,6 +102,9 @@ void chunks_close(struct chunks *c)
 	if (!c)
 		return;
 	(void)pthread_mutex_destroy(&c->lock);
+	(void)pthread_mutex_destroy(&c->sums_lock);
+	for (size_t i = 0; i < CHUNK_SUMS; i++)
+		free(c->sums[i]);
 	free(c->marks);
 	free(c->dir);
 	free(c);
@@ -608,6 +613,101 @@ int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len)
 {
 	return chunk_load(c, hash, true, buf, out_len);
+}
+
+static uint64_t chunk_block_sum(const uint8_t *buf, uint32_t len, uint32_t at)
+{
+	return XXH3_64bits(buf + at, MIN(len - at, (uint32_t)BLOB_BLOCK));
+}
+
+static void chunk_save_sums(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    const uint8_t *buf, uint32_t len)
+{
+	struct chunk_sums **slot = &c->sums[get_le64(hash) % CHUNK_SUMS];
+	struct chunk_sums *s = tally_new(struct chunk_sums);
+
+	memcpy(s->hash, hash, BLOB_HASH_LEN);
+	s->len = len;
+	for (uint32_t at = 0; at < len; at += BLOB_BLOCK)
+		s->blocks[at / BLOB_BLOCK] = chunk_block_sum(buf, len, at);
+	pthread_mutex_lock(&c->sums_lock);
+	free(*slot);
+	*slot = s;
+	pthread_mutex_unlock(&c->sums_lock);
+}
+
+static bool chunk_find_sums(
+    struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], struct chunk_sums *out)
+{
+	const struct chunk_sums *s;
+	bool is_found;
+
+	pthread_mutex_lock(&c->sums_lock);
+	s = c->sums[get_le64(hash) % CHUNK_SUMS];
+	is_found = s && memcmp(s->hash, hash, BLOB_HASH_LEN) == 0;
+	if (is_found)
+		*out = *s;
+	pthread_mutex_unlock(&c->sums_lock);
+	return is_found;
+}
+
+/* Fill buf from start up to end, and return whether that succeeded. */
+static bool chunk_read_part(
+    const struct chunk_files *f, uint8_t *buf, uint32_t start, uint32_t end)
+{
+	const off_t base_len = f->base < 0 ? 0 : lseek(f->base, 0, SEEK_END);
+
+	while (base_len >= 0 && start < end) {
+		const bool is_base = start < base_len;
+		const ssize_t n =
+		    pread(is_base ? f->base : f->tail, buf + start, end - start,
+			is_base ? start : start - base_len);
+
+		if (n <= 0)
+			return false;
+		start += (uint32_t)n;
+	}
+	return start >= end;
+}
+
+/* Read the blocks that range touches, and return whether they are intact. */
+static bool chunk_read_blocks(const struct chunks *c,
+    const struct chunk_sums *s, struct chunk_range range, uint8_t *buf)
+{
+	const uint32_t start = range.start - range.start % BLOB_BLOCK;
+	const uint32_t end =
+	    MIN(roundup(range.end, (uint32_t)BLOB_BLOCK), s->len);
+	char path[CHUNK_PATH_MAX];
+	struct chunk_files f;
+	bool is_intact;
+
+	chunk_path(c, s->hash, path);
+	if (chunk_files_open(path, &f))
+		return false;
+	is_intact = chunk_read_part(&f, buf, start, end);
+	chunk_files_close(&f);
+	for (uint32_t at = start; is_intact && at < end; at += BLOB_BLOCK)
+		is_intact = chunk_block_sum(buf, s->len, at) ==
+			    s->blocks[at / BLOB_BLOCK];
+	return is_intact;
+}
+
+int chunk_get_range(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct chunk_range range, uint8_t *buf, uint32_t *out_len)
+{
+	struct chunk_sums s;
+	int err;
+
+	if (chunk_find_sums(c, hash, &s) && chunk_is_part(range, s.len) &&
+	    chunk_read_blocks(c, &s, range, buf)) {
+		*out_len = s.len;
+		return 0;
+	}
+	/* This also finds out why the blocks could not be read. */
+	err = chunk_get_fast(c, hash, buf, out_len);
+	if (!err && chunk_is_part(range, *out_len))
+		chunk_save_sums(c, hash, buf, *out_len);
+	return err;
 }
 
 bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])

@@ -56,6 +56,23 @@ int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
  * the attribute is rewritten. */
 int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
+/* The bytes of a chunk from start up to end, or up to the end of the chunk. */
+struct chunk_range {
+	uint32_t start, end;
+};
+#define CHUNK_WHOLE ((struct chunk_range){0, BLOB_CHUNK})
+
+/* Return whether range omits some of a chunk of len bytes. */
+static inline bool chunk_is_part(struct chunk_range range, uint32_t len)
+{
+	return range.start > 0 || range.end < len;
+}
+
+/* Like chunk_get_fast, but only that range of buf need be filled. *out_len is
+ * still the length of the chunk. The first call verifies all of it; later ones
+ * read only the blocks that they need, and verify those. */
+int chunk_get_range(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct chunk_range range, uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Start reading a chunk into the page cache. Returns false if it is missing. */
 bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 bool chunk_exists(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);

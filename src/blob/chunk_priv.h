@@ -19,6 +19,7 @@ enum {
 	CHUNK_BASE_MIN = 32 << 10,  /* a shorter chunk is cheap to rewrite */
 	CHUNK_SPLIT_COST = 8 << 10, /* a directory block and a partial block */
 	CHUNK_RECENT = 256,
+	CHUNK_SUMS = 8192, /* for 32 GiB of chunks, in 4.3 MiB */
 };
 
 /* A chunk that a later one may extend. */
@@ -35,6 +36,14 @@ struct chunk_mark {
 	tally_msec since_ms;
 };
 
+/* The checksums of the blocks of a chunk, computed from verified content. They
+ * depend only on the hash, so they never become outdated. */
+struct chunk_sums {
+	uint8_t hash[BLOB_HASH_LEN];
+	uint32_t len;
+	uint64_t blocks[BLOB_CHUNK / BLOB_BLOCK];
+};
+
 struct chunks {
 	char *dir;
 	uint64_t min_free_bytes;
@@ -45,6 +54,8 @@ struct chunks {
 	_Atomic int64_t count, bytes;             /* see chunk_usage */
 	struct chunk_recent recent[CHUNK_RECENT]; /* protected by lock */
 	uint64_t last_recent;
+	pthread_mutex_t sums_lock;
+	struct chunk_sums *sums[CHUNK_SUMS]; /* indexed by hash; may be NULL */
 };
 
 /* Translate errno, and log it unless the disk is full. */

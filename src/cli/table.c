@@ -147,7 +147,7 @@ static const struct cli_cmd table_overrides[] = {
     {ON_FILE("fs_stat", "stat"),
         .example = "tally stat app/color"},
     {ON_FILE("fs_read", "readlink"), .require = "path", .run = cli_readlink,
-        .omit = "hide_private",
+        .omit = "hide_private|with_head",
         .details = "Fails if the entry is of another type.",
         .help = "print the target of a symbolic link",
         .example = "tally readlink app/current"},

@@ -32,6 +32,31 @@ is_stored() { # NAME FILE
 	cmp "$2" "$work/copy"
 }
 
+echo "a range is never served from a corrupt cache file or object"
+head -c 1M /dev/urandom >"$work/paged"
+page_is_intact() { # NUMBER
+	dd bs=4k skip="$1" count=1 status=none <>"$b/paged" >"$work/page" &&
+		cmp -n 4096 "$work/paged" "$work/page" $(($1 * 4096))
+}
+put_object() { # FILE
+	s3_curl "tally/$object" -f -X PUT --data-binary "@$1" \
+		-H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'
+}
+corrupt_page() { dd if=/dev/zero of="$1" bs=4k seek=200 count=1 conv=notrunc status=none; }
+tally blob put paged "$work/paged"
+page_is_intact 100
+object=$(s3_curl 'tally/?list-type=2' | grep -o '[^>]*/chunks/[^<]*')
+s3_curl "tally/$object" >"$work/object"
+cp "$work/object" "$work/corrupt"
+corrupt_page "$work/corrupt"
+put_object "$work/corrupt"
+corrupt_page "$work"/d/data/blobs/cache/??/*
+! page_is_intact 200 || fail "a page was read although every copy is corrupt"
+[ ! -s "$work/page" ] || fail "a corrupt page was served"
+put_object "$work/object"
+wait_for page_is_intact 200
+rm "$b/paged"
+
 echo "past states do not depend on the bucket's objects"
 head -c 5M /dev/urandom >"$work/big"
 echo old >"$work/old"
@@ -113,5 +138,8 @@ echo "the daemon stops while its requests hang"
 stop_mount
 drop_cache
 pause_process "$minio_pid"
+curl -sf -m 5 --unix-socket "$TALLY_SOCKET" -H 'Accept: application/octet-stream' -o /dev/null \
+	'http://tally/db/api/v1/fs/read?space=blobs&path=old&with_head=1' ||
+	fail "opening a blob waits for the bucket"
 ! tally --timeout 1 blob get old "$work/copy" || fail "an uncached blob was read"
 stop_daemon

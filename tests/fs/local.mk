@@ -72,6 +72,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_pages.py \
 	tests/fs/test_permissions.py \
 	tests/fs/test_programs.py \
+	tests/fs/test_read_costs.py \
 	tests/fs/test_recipes.py \
 	tests/fs/test_listing_costs.py \
 	tests/fs/test_request_counts.py \

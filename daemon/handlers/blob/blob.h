@@ -79,4 +79,9 @@ int transfer_fail_missing(struct request *r);
  * freed. Returns 0, for use as the result of a handler or of `next`. */
 int transfer_end(struct transfer *t, int err);
 
+/* Send r->out. If the encoded list has one chunk, first append up to
+ * BLOB_HEAD_MAX bytes of it, unless that fails or takes long. Copies list, and
+ * returns the result for the handler. */
+int download_reply_with_head(struct request *r, struct tally_bytes list);
+
 #endif

@@ -5,7 +5,7 @@
 #include "daemon/handlers/handlers.h"
 
 #include "daemon/api/past_read.h"
-#include "daemon/handlers/blob/chunk_grant.h"
+#include "daemon/handlers/blob/blob.h"
 #include "daemon/handlers/history/compare.h"
 
 enum {
@@ -37,6 +37,8 @@ int handle_fs_read(struct request *r, const struct fs_read_args *a)
 		err = TALLY_EISDIR;
 	if (!err && a->hide_private && r->headers.accepts_raw)
 		return request_reject(r, "hide_private", "a response in JSON");
+	if (!err && a->with_head && !r->headers.accepts_raw)
+		return request_reject(r, "with_head", "a binary response");
 	if (!err)
 		err =
 		    query_entry(r->view.txn, &r->view.scope, r->view.path, &e);
@@ -50,6 +52,8 @@ int handle_fs_read(struct request *r, const struct fs_read_args *a)
 	if (r->headers.accepts_raw) {
 		tally_attr_put(&attr, &r->out);
 		tally_buf_put(&r->out, e.value.p, e.value.len);
+		if (a->with_head && e.is_blob)
+			return download_reply_with_head(r, e.value);
 	} else {
 		json_object(reply_begin(r), "attr");
 		tally_attr_json(&attr, &r->json);

@@ -245,7 +245,10 @@ OP(fs_stat,
 
 OP(fs_read,
     PATH_OR_ROOT_ARG
-    ARG(hide_private, BOOL, 0, "omit the contents of a private entry"),
+    ARG(hide_private, BOOL, 0, "omit the contents of a private entry")
+    ARG(with_head, BOOL, 0,
+        "in a binary response, follow a list of one chunk with up to 128 KiB "
+        "of its content, if the node can read that promptly"),
     .routes = {V1 "fs/read"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
     .flags = ON_FILE | OP_IF_CHANGED | OP_POINT,
@@ -594,10 +597,12 @@ OP(blob_verify,
     .result = "{size, chunks, damaged, repaired}")
 
 OP(blob_chunk_get,
-    ARG(hash, TEXT, ARG_OPERAND, "the chunk's hash in hexadecimal"),
+    ARG(hash, TEXT, ARG_OPERAND, "the chunk's hash in hexadecimal")
+    ARG(offset, U64, 0, "skip this many bytes")
+    ARG(length, U64, 0, "return at most this many bytes (default or 0: all)"),
     .routes = {V1 "blob/chunk"}, .methods = OP_GET, .role = OP_READONLY,
     .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
-    .help = "read one chunk",
+    .help = "read one chunk, or part of it",
     .details = "Like every request that names chunks, it fails with "
         "TALLY_ENODATA if no node has one.",
     .result = "application/octet-stream")

@@ -17,6 +17,8 @@ enum {
 	BLOB_HEX_LEN = 2 * BLOB_HASH_LEN,
 	BLOB_CHUNKS_MAX = 32768, /* 128 GiB: the list is 1 MiB */
 	BLOB_INLINE_MAX = 65536, /* bytes that blob/commit accepts as content */
+	BLOB_HEAD_MAX = 128 << 10, /* bytes of content that fs/read adds */
+	BLOB_BLOCK = 64 << 10, /* the unit in which parts of chunks are read */
 };
 
 static const uint64_t BLOB_SIZE_MAX = (uint64_t)BLOB_CHUNKS_MAX * BLOB_CHUNK;
