@@ -66,6 +66,8 @@ libdaemon_a_SOURCES = \
 	daemon/blob/maintenance.c \
 	daemon/blob/offload.c \
 	daemon/blob/offload.h \
+	daemon/blob/editor.c \
+	daemon/blob/editor.h \
 	daemon/blob/patch.c \
 	daemon/blob/references.c \
 	daemon/blob/replication.c \

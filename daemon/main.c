@@ -266,7 +266,7 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 static bool is_blob_request(const struct transport_req *r)
 {
 	return (r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE) ||
-	       r->type == MSG_BLOB_IDLE;
+	       r->type == MSG_BLOB_IDLE || r->type == MSG_BLOB_PATCH;
 }
 
 static bool is_snapshot_request(const struct transport_req *r)

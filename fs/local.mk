@@ -3,6 +3,8 @@ noinst_LIBRARIES += libfs.a
 libfs_a_SOURCES = \
 	fs/blob/blob.c \
 	fs/blob/blob.h \
+	fs/blob/blob_priv.h \
+	fs/blob/commit.c \
 	fs/blob/edits.c \
 	fs/blob/edits.h \
 	fs/blob/incomplete.c \
@@ -11,6 +13,8 @@ libfs_a_SOURCES = \
 	fs/blob/pages.h \
 	fs/blob/pending.c \
 	fs/blob/pending.h \
+	fs/blob/ranges.c \
+	fs/blob/ranges.h \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
 	fs/blob/chunk_keepalive.c \

@@ -312,6 +312,7 @@ libcore_a_SOURCES = \
 	src/wire/api/op_table.h \
 	src/wire/api/op_table_apply.h \
 	src/wire/api/op_table_backup.h \
+	src/wire/api/op_table_blob.h \
 	src/wire/api/op_table_cluster.h \
 	src/wire/api/op_table_control.h \
 	src/wire/api/op_table_history.h \

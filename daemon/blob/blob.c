@@ -141,20 +141,58 @@ struct peer_job {
 	struct transport_req *r;
 };
 
+/* Store the data of a peer's request m, given the hash computed here. */
+static int store_for_peer(struct blob *b, const struct msg_chunks *m,
+    struct tally_bytes data, const uint8_t hash[BLOB_HASH_LEN])
+{
+	int err;
+
+	if (memcmp(hash, m->hashes, BLOB_HASH_LEN) != 0)
+		return TALLY_ECORRUPT;
+	if (b->offload)
+		return offload_put(b->offload, hash, data, false);
+	err = blob_check_directory(b);
+	return err ? err : blob_put_local(b, hash, data);
+}
+
 static int serve_put(struct blob *b, const struct msg_chunks *m)
 {
-	uint8_t is[BLOB_HASH_LEN];
-	int err;
+	uint8_t hash[BLOB_HASH_LEN];
 
 	if (m->n != 1 || m->data.len == 0 || m->data.len > BLOB_CHUNK)
 		return TALLY_EINVAL;
-	chunk_hash(m->data, is);
-	if (memcmp(is, m->hashes, sizeof(is)) != 0)
-		return TALLY_ECORRUPT;
-	if (b->offload)
-		return offload_put(b->offload, m->hashes, m->data, false);
-	err = blob_check_directory(b);
-	return err ? err : blob_put_local(b, m->hashes, m->data);
+	chunk_hash(m->data, hash);
+	return store_for_peer(b, m, m->data, hash);
+}
+
+/* Fails with TALLY_ENOTFOUND without an intact base, since this worker must not
+ * wait for another node. The peer then sends the whole chunk. */
+static int serve_patch(struct blob *b, const struct msg_chunks *m)
+{
+	struct tally_reader in = tally_reader(m->data.p, m->data.len);
+	struct chunk_edit e = {
+	    .base = m->hashes + BLOB_HASH_LEN, .len = rd_le32(&in)};
+	uint8_t hash[BLOB_HASH_LEN], *buf;
+	uint32_t base_len;
+	int err;
+
+	e.extents = rd_bytes(&in, in.left);
+	if (m->n != 2 || in.bad || !chunk_edit_is_valid(&e))
+		return TALLY_EINVAL;
+	buf = tally_try_alloc(BLOB_CHUNK);
+	if (!buf)
+		return TALLY_ENOMEM;
+	err = blob_get_local(b, e.base, buf, &base_len);
+	if (err == TALLY_ECORRUPT || err == TALLY_EIO)
+		tracker_mark_bad(b->tracker, e.base);
+	if (err) {
+		err = TALLY_ENOTFOUND;
+	} else {
+		editor_apply(b->editor, &e, buf, base_len, hash);
+		err = store_for_peer(b, m, tally_bytes(buf, e.len), hash);
+	}
+	free(buf);
+	return err;
 }
 
 static int serve_get(
@@ -195,6 +233,8 @@ static int run_request(struct job *j)
 		err = serve_idle(b, a->r->body);
 	else if (!err && a->r->type == MSG_BLOB_PUT)
 		err = serve_put(b, &m);
+	else if (!err && a->r->type == MSG_BLOB_PATCH)
+		err = serve_patch(b, &m);
 	else if (!err && a->r->type == MSG_BLOB_GET)
 		err = serve_get(b, &m, &out);
 	else if (!err)
@@ -354,6 +394,7 @@ int blob_start(
 	int err;
 
 	b->opts = *opts;
+	b->editor = editor_new();
 	(void)pthread_mutex_init(&b->lock, NULL);
 	(void)pthread_mutex_init(&b->fetching, NULL);
 	(void)pthread_mutex_init(&b->marking, NULL);
@@ -402,6 +443,7 @@ void blob_free(struct blob *b)
 	for (int k = 0; k < BLOB_POOLS; k++)
 		job_pool_free(b->pools[k]);
 	(void)pthread_cond_destroy(&b->replied);
+	editor_free(b->editor);
 	(void)pthread_mutex_destroy(&b->fetching);
 	(void)pthread_mutex_destroy(&b->marking);
 	(void)pthread_mutex_destroy(&b->collecting);

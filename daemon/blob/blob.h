@@ -24,6 +24,7 @@
 #include "daemon/consensus/node.h"
 #include "daemon/cluster/cluster.h"
 #include "store/store.h"
+#include "wire/record/chunk_patch.h"
 
 enum {
 	BLOB_WORKERS = 3,         /* per kind; a peer queue holds 3 chunks */
@@ -112,6 +113,14 @@ int blob_put(struct blob *b, struct tally_bytes data,
  * The chunk is stored only when blob_ensure_quorum has succeeded. */
 int blob_put_deferred(struct blob *b, struct tally_bytes data,
     uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+/* Build the result of a valid edit in buf (BLOB_CHUNK bytes) and compute its
+ * hash. Stores nothing. Fails like blob_get for the base. */
+int blob_edit(struct blob *b, const struct chunk_edit *e, uint8_t *buf,
+    uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+/* Like blob_put for the results of blob_edit. Members that have the base
+ * receive only the edit. */
+int blob_put_edited(struct blob *b, const struct chunk_edit *e,
+    const uint8_t *buf, const uint8_t hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
 /* Restart the grace periods of the local replicas of l, for a reader. */
 void blob_touch(struct blob *b, const struct blob_list *l);
 /* Announce that a chunk will be read soon. Does not wait for it. */

@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 
+#include "daemon/blob/editor.h"
 #include "daemon/blob/tracker.h"
 #include "daemon/blob/offload.h"
 #include "wire/record/entry.h"
@@ -21,6 +22,7 @@ struct blob {
 	struct blob_opts opts;
 	struct chunks *chunks;
 	struct chunk_tracker *tracker;
+	struct chunk_editor *editor;
 	struct offload *offload; /* NULL for the local backend */
 	_Atomic enum blob_directory_state directory; /* as last observed */
 	struct job_pool *pools[BLOB_POOLS];

@@ -86,6 +86,12 @@ static bool patch_make(struct blob *b, const uint8_t *hash, const uint8_t *base,
 	uint32_t len, base_len;
 	bool is_made;
 
+	/* The patch that undoes an append is empty. */
+	if (editor_has_extended(b->editor, hash, base)) {
+		chunk_patch_put(
+		    &(struct chunk_patch){.hash = hash, .base = base}, out);
+		return true;
+	}
 	if (blob_get_local(b, hash, buf, &len) ||
 	    blob_get_local(b, base, buf + BLOB_CHUNK, &base_len))
 		return false;

@@ -43,6 +43,7 @@ struct blob_group {
 	unsigned n;
 	bool is_small;  /* need not queue behind the chunks in transit */
 	uint64_t index; /* result of a ReadIndex request */
+	struct tally_buf whole; /* the MSG_BLOB_PUT for a MSG_BLOB_PATCH */
 	struct blob_call calls[MSG_MEMBERS_MAX];
 };
 
@@ -62,6 +63,7 @@ static void group_unref(struct blob_group *g)
 		return;
 	for (unsigned i = 0; i < g->n; i++)
 		tally_buf_fini(&g->calls[i].reply);
+	tally_buf_fini(&g->whole);
 	free(g);
 }
 
@@ -92,6 +94,27 @@ static void on_reply(int err, struct tally_bytes body, void *arg)
 	pthread_mutex_unlock(&b->lock);
 }
 
+/* Send the whole chunk to a member that lacks the base or runs 0.12.0. Do so
+ * even if a majority has replied, or it would lack the base of the next patch
+ * too. Runs on the peer thread. */
+static void on_patch_reply(int err, struct tally_bytes body, void *arg)
+{
+	struct blob_call *a = arg;
+
+	if (err != TALLY_ENOTFOUND && err != TALLY_EVERSION) {
+		on_reply(err, body, a);
+		return;
+	}
+	transport_call(a->group->blob->opts.transport,
+	    &(struct transport_call){.id = a->id,
+		.is_bulk = true,
+		.type = MSG_BLOB_PUT,
+		.body = tally_buf_bytes(&a->group->whole),
+		.timeout_ms = BLOB_TRANSFER_MS,
+		.cb = on_reply,
+		.arg = a});
+}
+
 static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
     struct tally_bytes body, unsigned timeout_ms)
 {
@@ -102,7 +125,7 @@ static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
 	    .type = (uint16_t)type,
 	    .body = body,
 	    .timeout_ms = timeout_ms,
-	    .cb = on_reply};
+	    .cb = type == MSG_BLOB_PATCH ? on_patch_reply : on_reply};
 
 	pthread_mutex_lock(&b->lock);
 	a = &g->calls[g->n++];
@@ -188,6 +211,24 @@ static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
 	    &(struct msg_chunks){.n = n, .hashes = hashes, .data = data}, out);
 }
 
+/* Send the voters the edit that yields the chunk in g->whole. */
+static void send_patch(struct blob_group *g, const struct blob_voters *v,
+    const struct chunk_edit *e, const uint8_t hash[BLOB_HASH_LEN])
+{
+	uint8_t hashes[2 * BLOB_HASH_LEN];
+	struct tally_buf body;
+
+	memcpy(hashes, hash, BLOB_HASH_LEN);
+	memcpy(hashes + BLOB_HASH_LEN, e->base, BLOB_HASH_LEN);
+	peer_encode(&body, hashes, 2, tally_bytes(NULL, 0));
+	tally_buf_le32(&body, e->len);
+	tally_buf_put(&body, e->extents.p, e->extents.len);
+	for (unsigned i = 0; !body.err && i < v->n; i++)
+		group_call(g, v->ids[i], MSG_BLOB_PATCH, tally_buf_bytes(&body),
+		    BLOB_TRANSFER_MS);
+	tally_buf_fini(&body);
+}
+
 /* Send a chunk to the standbys that are about to become voters. */
 static void send_to_candidates(struct blob_group *g, struct tally_bytes body)
 {
@@ -201,9 +242,9 @@ static void send_to_candidates(struct blob_group *g, struct tally_bytes body)
 }
 
 /* A candidate could never catch up with uploads that outrun its link, so large
- * ones wait for it, for a bounded time. */
-static int replicate(
-    struct blob *b, struct tally_bytes data, const uint8_t hash[BLOB_HASH_LEN])
+ * ones wait for it, for a bounded time. edit yields data, or is NULL. */
+static int replicate(struct blob *b, struct tally_bytes data,
+    const uint8_t hash[BLOB_HASH_LEN], const struct chunk_edit *edit)
 {
 	struct blob_group *g, *candidates;
 	struct blob_voters v;
@@ -217,12 +258,17 @@ static int replicate(
 	peer_voters(b, &v);
 	if (b->opts.cluster && (v.n || v.has_standby)) {
 		peer_encode(&body, hash, 1, data);
-		for (unsigned i = 0; !body.err && i < v.n; i++)
+		for (unsigned i = 0; !body.err && !edit && i < v.n; i++)
 			group_call(g, v.ids[i], MSG_BLOB_PUT,
 			    tally_buf_bytes(&body), BLOB_TRANSFER_MS);
 		if (!body.err && v.has_standby)
 			send_to_candidates(candidates, tally_buf_bytes(&body));
-		tally_buf_fini(&body);
+		if (!body.err && edit) {
+			g->whole = body;
+			send_patch(g, &v, edit, hash);
+		} else {
+			tally_buf_fini(&body);
+		}
 	}
 	err = blob_put_local(b, hash, data); /* in parallel */
 	if (!err && !group_wait(g, v.need, BLOB_TRANSFER_MS))
@@ -239,7 +285,7 @@ int blob_put(
 {
 	chunk_hash(data, out_hash);
 	return b->offload ? offload_put(b->offload, out_hash, data, false)
-			  : replicate(b, data, out_hash);
+			  : replicate(b, data, out_hash, NULL);
 }
 
 int blob_put_deferred(
@@ -247,7 +293,27 @@ int blob_put_deferred(
 {
 	chunk_hash(data, out_hash);
 	return b->offload ? offload_put(b->offload, out_hash, data, true)
-			  : replicate(b, data, out_hash);
+			  : replicate(b, data, out_hash, NULL);
+}
+
+int blob_edit(struct blob *b, const struct chunk_edit *e, uint8_t *buf,
+    uint8_t out_hash[BLOB_HASH_LEN])
+{
+	uint32_t base_len;
+	int err = blob_get(b, e->base, buf, &base_len);
+
+	if (!err)
+		editor_apply(b->editor, e, buf, base_len, out_hash);
+	return err;
+}
+
+int blob_put_edited(struct blob *b, const struct chunk_edit *e,
+    const uint8_t *buf, const uint8_t hash[BLOB_HASH_LEN])
+{
+	const struct tally_bytes data = tally_bytes(buf, e->len);
+
+	return b->offload ? offload_put(b->offload, hash, data, false)
+			  : replicate(b, data, hash, e);
 }
 
 /* --- fetching chunks */

@@ -7,15 +7,16 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <unistd.h>
 
 #include "base/mem.h"
+#include "fs/blob/blob_priv.h"
 #include "fs/blob/chunk_list.h"
 #include "fs/blob/edits.h"
 #include "fs/blob/incomplete.h"
 #include "fs/blob/pages.h"
 #include "fs/blob/reader.h"
 #include "fs/blob/chunk_keepalive.h"
+#include "fs/blob/transfer.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/removals.h"
 #include "fs/core/writeback.h"
@@ -24,45 +25,8 @@
 #include "fs/util/invalidation_map.h"
 
 enum {
-	ATTR_MS = 1000,         /* how long the kernel caches attributes */
-	RECENT_MS = 1000,       /* see check_store() */
-	CONFLICTS_MS = 60000,   /* how long a commit competes with others */
-	BACKOFF_STEP_US = 1000, /* random delay per conflict so far ... */
-	BACKOFF_STEPS = 20,     /* ... up to this many */
-};
-
-/* What a request for the chunk list also verifies. */
-enum verify { VERIFY_NOTHING, VERIFY_QUORUM };
-
-/* inode.data, from the first open or truncation. */
-struct blob {
-	/* Changed with both the I/O lock and inode.lock held. */
-	struct shared_buf *base; /* the chunk list that reads and edits use */
-	bool is_dirty;
-	uint64_t size; /* of the pending upload, if is_dirty */
-	int64_t mtime_ns;
-	uint64_t generation;      /* incremented when the content changes */
-	uint64_t locked_revision; /* of the last lock on this file */
-	uint64_t grants;          /* fs->grants when base was loaded */
-
-	struct pages pages;
-	_Atomic uint64_t paged_generation; /* content of the page cache */
-	_Atomic bool must_load;            /* a lock was taken on this file */
-
-	/* Protected by the I/O lock. */
-	struct pending *pending; /* equals base unless is_dirty; may be NULL */
-	struct edits edits;
-	uint64_t opened_generation; /* at the last load_named() */
-	tally_msec created_ms;      /* with O_EXCL; 0 after the first check */
-	bool is_checked;     /* a quorum was seen since the last commit ... */
-	uint64_t size_max;   /* ... and the quota allowed this size */
-	bool is_unavailable; /* ... but the bucket was unreachable */
-	bool has_failed;
-	bool is_owed;     /* the edits were made before any removal was known */
-	bool is_in_doubt; /* an attempt to commit them may have succeeded */
-	bool is_replacement;           /* the edits began with O_TRUNC */
-	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
-	tally_msec sent_ms;            /* its first attempt */
+	ATTR_MS = 1000,   /* how long the kernel caches attributes */
+	RECENT_MS = 1000, /* see check_store() */
 };
 
 /* handle.data */
@@ -73,7 +37,7 @@ struct blob_file {
 	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
 
-static struct blob *blob_of(struct inode *n)
+struct blob *blob_of(struct inode *n)
 {
 	struct blob *b;
 
@@ -115,7 +79,7 @@ static unsigned count_writers(struct inode *n)
 
 /* --- versions, with the I/O lock held */
 
-static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
+int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
     enum verify verify, struct shared_buf **out)
 {
 	struct shared_buf *base = blob_of(n)->base;
@@ -133,8 +97,7 @@ static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
-/* Take over the reference to new. */
-static void set_base(
+void blob_set_base(
     struct inode *n, struct shared_buf *new, bool has_new_content)
 {
 	struct blob *b = blob_of(n);
@@ -166,7 +129,7 @@ static void set_base(
 	shared_buf_unref(old);
 }
 
-static int set_base_to_list(struct inode *n, const struct blob_list *list,
+int blob_set_base_to_list(struct inode *n, const struct blob_list *list,
     const struct tally_attr *attr)
 {
 	struct shared_buf *new;
@@ -177,7 +140,7 @@ static int set_base_to_list(struct inode *n, const struct blob_list *list,
 	if (!new)
 		return TALLY_ENOMEM;
 	new->attr = *attr;
-	set_base(n, new, false);
+	blob_set_base(n, new, false);
 	return 0;
 }
 
@@ -213,7 +176,7 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 	if (b->base && new->attr.size < b->base->attr.size && !n->is_superseded)
 		pages_shrink(
 		    n, &b->pages, pending_of_base(fs, b), new->attr.size);
-	set_base(n, new, differs);
+	blob_set_base(n, new, differs);
 	if (differs && looks_same &&
 	    !n->is_superseded) /* as by rsync --inplace */
 		pages_drop(n, &b->pages);
@@ -237,7 +200,7 @@ static int load(
 {
 	uint64_t grants = fs->grants;
 	struct shared_buf *new;
-	int err = fetch_list(fs, c, n, verify, &new);
+	int err = blob_fetch_list(fs, c, n, verify, &new);
 
 	if (!err)
 		install_current(fs, n, new, grants);
@@ -246,7 +209,7 @@ static int load(
 
 /* --- committing, with the I/O lock held */
 
-static void set_dirty(struct inode *n, bool is_dirty)
+void blob_set_dirty(struct inode *n, bool is_dirty)
 {
 	struct blob *b = blob_of(n);
 
@@ -265,7 +228,7 @@ static void end_edits(struct inode *n)
 {
 	struct blob *b = blob_of(n);
 
-	set_dirty(n, false);
+	blob_set_dirty(n, false);
 	edits_reset(&b->edits);
 	b->is_replacement = false;
 	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
@@ -283,7 +246,7 @@ static void drop_changes(struct fs *fs, struct inode *n)
 	struct blob *b = blob_of(n);
 
 	if (b->is_dirty)
-		set_dirty(n, true); /* for the page cache */
+		blob_set_dirty(n, true); /* for the page cache */
 	end_edits(n);
 	drop_pending(b);
 	entry_discard_batch(fs, n);
@@ -297,133 +260,6 @@ static void blob_discard(struct fs *fs, struct inode *n)
 		incomplete_add(
 		    fs->incomplete, n->ino, INCOMPLETE_DISCARDED, b->base);
 	drop_changes(fs, n);
-}
-
-static int rebase(struct fs *fs, struct caller *c, struct inode *n)
-{
-	struct blob *b = blob_of(n);
-	struct shared_buf *new;
-	int err = fetch_list(fs, c, n, VERIFY_QUORUM, &new);
-
-	if (err)
-		return err;
-	if (!chunk_list_eq(b->base, new)) {
-		struct blob_list list = chunk_list_of(new);
-		struct pending *d = pending_new(fs->remote, &list);
-
-		err = edits_rebase(&b->edits, c, b->pending, d);
-		if (err) {
-			pending_free(d);
-			shared_buf_unref(new);
-			return err;
-		}
-		pending_free(b->pending);
-		b->pending = d;
-		set_dirty(n, true);
-	}
-	set_base(n, new, false);
-	return 0;
-}
-
-/* Read the chunk list, which entitles a restricted client to its chunks. A node
- * forgets that when it restarts, and other nodes learn it only later
- * (daemon/handlers/blob/chunk_grant.h). */
-static int renew_grants(struct fs *fs, struct caller *c, struct inode *n)
-{
-	struct shared_buf *list = NULL;
-	int err = entry_read(fs, c, n, NULL, false, &list);
-
-	shared_buf_unref(list);
-	return err;
-}
-
-static int send_commit(struct fs *fs, struct caller *c, struct inode *n,
-    const struct remote_at *at, struct remote_commit *m, struct tally_attr *out)
-{
-	int err = remote_commit(fs->remote, c, at, m, out);
-
-	/* A failover has led to a node of 0.11.0. Both forms yield the same
-	 * command, so the idempotency key stays valid. */
-	if (err == TALLY_EINVAL && m->content.len) {
-		m->content.len = 0;
-		err = pending_upload(blob_of(n)->pending, c, &m->list);
-		if (!err)
-			err = remote_commit(fs->remote, c, at, m, out);
-	}
-	if (err == TALLY_EACCES && !renew_grants(fs, c, n))
-		err = remote_commit(fs->remote, c, at, m, out);
-	return err;
-}
-
-static bool is_stored_empty(const struct blob *b)
-{
-	return b->base && !b->base->attr.size;
-}
-
-static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
-{
-	struct blob *b = blob_of(n);
-	bool replaces = b->edits.truncates && !b->edits.truncated_size;
-	struct remote_commit m = {
-	    .revision = replaces ? 0 : b->base->attr.revision,
-	    .in_place = !b->is_replacement,
-	    .id = b->commit_id};
-	struct tally_attr attr;
-	struct remote_at at = {0};
-	int err = 0;
-
-	/* The first content of a small file needs only one round trip. */
-	if (!is_stored_empty(b) || !pending_inline(b->pending, &m))
-		err = pending_upload(b->pending, c, &m.list);
-	if (!err && b->is_in_doubt && remote_patience_ms(fs->remote))
-		err = writeback_check_repeatable(fs, c, n, b->sent_ms);
-	if (!err)
-		err = entry_address(fs, n, NULL, &at);
-	if (err)
-		return err;
-	if (!b->is_in_doubt)
-		b->sent_ms = tally_clock_mono_ms();
-	if (!b->commit_id[0])
-		remote_new_id(fs->remote, b->commit_id);
-	attr_cache_set_replacing(n, b->is_replacement);
-	err = send_commit(fs, c, n, &at, &m, &attr);
-	if (!err) {
-		entry_changed(fs, c, n, &attr);
-		err = set_base_to_list(n, &m.list, &attr);
-		incomplete_update(fs->incomplete, n->ino, b->base);
-	}
-	attr_cache_set_replacing(n, false);
-	b->is_in_doubt |= err == TALLY_EUNKNOWN || err == TALLY_EINTR;
-	/* Until the outcome is known, a retry needs the same idempotency key,
-	 * or it could append the same bytes again. */
-	if (!remote_leaves_outcome_open(err))
-		b->commit_id[0] = '\0';
-	b->is_in_doubt &= b->commit_id[0] != '\0';
-	return entry_check(fs, c, n, &at, err);
-}
-
-static int commit_pending(struct fs *fs, struct caller *c, struct inode *n)
-{
-	tally_msec until = tally_clock_mono_ms() + CONFLICTS_MS +
-			   remote_patience_ms(fs->remote);
-	int err = try_commit(fs, c, n);
-
-	for (unsigned conflicts = 0; err == TALLY_EPRECOND; conflicts++) {
-		if (tally_clock_mono_ms() > until)
-			return tally_fail(&c->msg, TALLY_EBUSY,
-			    "other clients change this blob too often; take a "
-			    "lock");
-		if (conflicts)
-			(void)usleep(
-			    (useconds_t)(tally_clock_mono_ns() %
-					 (MIN(conflicts,
-					      (unsigned)BACKOFF_STEPS) *
-					     BACKOFF_STEP_US)));
-		err = rebase(fs, c, n);
-		if (!err)
-			err = try_commit(fs, c, n);
-	}
-	return err;
 }
 
 /* A removed blob lives on in its pending upload, whose chunks must not be
@@ -483,7 +319,7 @@ static void blob_keep_content(struct inode *n, const struct tally_attr *attr)
 		return;
 	list = chunk_list_of(base);
 	/* Without memory, the old base remains and is found to be outdated. */
-	(void)set_base_to_list(n, &list, attr);
+	(void)blob_set_base_to_list(n, &list, attr);
 }
 
 /* Keep the changes of a removed blob for its handles, instead of committing
@@ -566,21 +402,22 @@ static bool is_recent(tally_msec ms)
 	return ms && tally_clock_mono_ms() - ms < RECENT_MS;
 }
 
-/* Return false if the space for blobs is unknown. */
-static bool get_space(struct fs *fs, struct caller *c, bool may_reuse,
-    struct remote_blob_space *out)
-{
-	bool is_unlimited;
+struct space_query {
+	struct transfer transfer;
+	struct fs *fs;
+	struct remote_blob_space space;
+};
 
-	if (may_reuse && is_recent(fs->unlimited_ms)) {
-		*out = (struct remote_blob_space){.left = UINT64_MAX};
-		return true;
-	}
-	if (remote_blob_space(fs->remote, c, out))
-		return false;
-	is_unlimited = out->left == UINT64_MAX && !out->is_unavailable;
-	fs->unlimited_ms = is_unlimited ? tally_clock_mono_ms() : 0;
-	return true;
+static int query_space(struct transfer *t, struct caller *c)
+{
+	struct space_query *q = list_of(t, struct space_query, transfer);
+	int err = remote_blob_space(t->remote, c, &q->space);
+	bool is_unlimited =
+	    q->space.left == UINT64_MAX && !q->space.is_unavailable;
+
+	if (!err)
+		q->fs->unlimited_ms = is_unlimited ? tally_clock_mono_ms() : 0;
+	return err;
 }
 
 /* Return the failures that can be foreseen, because shells ignore those of
@@ -592,18 +429,30 @@ static bool get_space(struct fs *fs, struct caller *c, bool may_reuse,
 static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
-	struct remote_blob_space space;
+	struct space_query q = {
+	    .transfer = {.remote = fs->remote, .request = query_space},
+	    .fs = fs,
+	    .space.left = UINT64_MAX};
 	struct tally_attr attr;
 	const bool is_new = is_recent(b->created_ms) &&
 			    attr_cache_get(fs, n, &attr) &&
 			    remote_is_writable(fs->remote);
-	int err = is_new ? 0 : load(fs, c, n, VERIFY_QUORUM);
-	const bool is_known = !err && get_space(fs, c, is_new, &space);
+	bool is_known; /* q.space */
+	int err = 0;
 
+	if (is_new) {
+		is_known = is_recent(fs->unlimited_ms) ||
+			   !transfer_run(&q.transfer, c);
+	} else { /* both requests in one round trip */
+		transfer_start(&q.transfer);
+		err = load(fs, c, n, VERIFY_QUORUM);
+		is_known = !err && !transfer_wait(&q.transfer, c);
+		transfer_stop(&q.transfer);
+	}
 	b->created_ms = 0;
-	b->is_unavailable = is_known && space.is_unavailable;
-	b->size_max = is_known && space.left < BLOB_SIZE_MAX
-			  ? chunk_list_of(b->base).size + space.left
+	b->is_unavailable = is_known && q.space.is_unavailable;
+	b->size_max = is_known && q.space.left < BLOB_SIZE_MAX
+			  ? chunk_list_of(b->base).size + q.space.left
 			  : UINT64_MAX;
 	if (err == TALLY_ESTALE && !n->is_obsolete && n->opens)
 		err = 0;
@@ -635,7 +484,8 @@ static bool has_only_truncation(const struct blob *b)
 	if (!b->is_dirty || !b->edits.truncates)
 		return false;
 	/* Nothing has been written since, and the file has not grown. */
-	return !b->edits.count && !b->edits.appends && !b->edits.min_size;
+	return !b->edits.written.count && !b->edits.appends &&
+	       !b->edits.min_size;
 }
 
 static int write_pending(
@@ -671,8 +521,20 @@ static int write_pending(
 		edits_write(&b->edits, offset, w->done, w->appends);
 	b->is_owed |= w->done && !n->is_removed;
 	if (w->done || pending_size(b->pending) != old_size)
-		set_dirty(n, true);
+		blob_set_dirty(n, true);
 	return w->done && !w->is_mapping ? 0 : err;
+}
+
+/* To free a buffer, a write may have to store much older changes. */
+static int write_renewing(
+    struct fs *fs, struct caller *c, struct inode *n, struct file_write *w)
+{
+	int err = write_pending(fs, c, n, w);
+
+	if (!pending_lacks_base(err) || !blob_of(n)->is_dirty)
+		return err;
+	err = commit_renew_base(fs, c, n);
+	return err ? err : write_pending(fs, c, n, w);
 }
 
 static void blob_refuse(struct fs *fs, struct handle *h, int err)
@@ -702,7 +564,7 @@ static int blob_write(
 	if (may_grow)
 		pages_begin_write(n, &b->pages, pending_size(b->pending));
 	if (!err)
-		err = write_pending(fs, c, n, w);
+		err = write_renewing(fs, c, n, w);
 	size = may_grow ? pending_size(b->pending) : 0;
 	if (!err)
 		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
@@ -734,7 +596,7 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
 	b->is_replacement = true;
 	edits_truncate(&b->edits, 0);
-	set_dirty(n, true);
+	blob_set_dirty(n, true);
 	return 0;
 }
 
@@ -759,7 +621,7 @@ static int blob_truncate(
 		err = pending_resize(b->pending, c, size);
 	if (!err) {
 		edits_truncate(&b->edits, size);
-		set_dirty(n, true);
+		blob_set_dirty(n, true);
 		err = blob_commit(fs, c, n);
 	}
 	if (!err && !size)
@@ -782,7 +644,7 @@ static int update_pending(struct fs *fs, struct caller *c, struct inode *n)
 	struct blob *b = blob_of(n);
 	const uint64_t grants = fs->grants;
 	const bool is_empty = b->edits.truncates && !b->edits.truncated_size;
-	int err = b->commit_id[0] || is_empty ? 0 : rebase(fs, c, n);
+	int err = b->commit_id[0] || is_empty ? 0 : commit_rebase(fs, c, n);
 
 	inode_lock(n);
 	b->grants = err ? b->grants : grants;
@@ -1007,7 +869,7 @@ static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 
 	if (err != TALLY_EACCES)
 		return err;
-	err = renew_grants(fs, c, h->inode);
+	err = blob_renew_grants(fs, c, h->inode);
 	tally_buf_reset(&out->buf);
 	return err ? err : read_once(fs, c, h, offset, len, out);
 }
@@ -1176,6 +1038,22 @@ static int load_named(
 	return 0;
 }
 
+/* Return true if h must request the chunk list. attr is the latest known. */
+static bool needs_list(const struct caller *c, const struct handle *h,
+    const struct tally_attr *attr)
+{
+	const struct blob *b = blob_of(h->inode);
+
+	if (b->is_dirty)
+		return false;
+	if (h->flags & O_CREAT)
+		return !h->inode->is_removed;
+	if (!handle_is_writable(h) || c->only_looks || inode_is_stale(h->inode))
+		return true;
+	/* entry_open() has just confirmed a writer's attr with a quorum. */
+	return !b->base || !attr_is_same_version(attr, &b->base->attr);
+}
+
 /* Find the version that h starts with, with the I/O lock held. */
 static int open_version(
     struct fs *fs, struct caller *c, struct handle *h, struct reader *reader)
@@ -1191,8 +1069,8 @@ static int open_version(
 	if ((h->flags & O_CREAT) && (h->flags & O_EXCL))
 		b->created_ms = tally_clock_mono_ms();
 	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
-		return set_base_to_list(n, &(struct blob_list){0}, &attr);
-	if (!b->is_dirty && !((h->flags & O_CREAT) && n->is_removed))
+		return blob_set_base_to_list(n, &(struct blob_list){0}, &attr);
+	if (needs_list(c, h, &attr))
 		err = has_unverified_path(c, h)
 			  ? load_named(fs, c, n, reader)
 			  : load(fs, c, n, VERIFY_NOTHING);

@@ -3,15 +3,11 @@
 
 #include "fs/blob/edits.h"
 
-#include <stdlib.h>
-#include <string.h>
 #include <sys/param.h>
-
-#include "base/mem.h"
 
 void edits_reset(struct edits *e)
 {
-	free(e->ranges);
+	ranges_reset(&e->written);
 	*e = (struct edits){0};
 }
 
@@ -20,31 +16,6 @@ void edits_truncate(struct edits *e, uint64_t size)
 	edits_reset(e);
 	e->truncates = true;
 	e->truncated_size = size;
-}
-
-static void add_range(struct edits *e, struct edit_range new)
-{
-	size_t first = 0, last = e->count;
-
-	while (first < last) { /* find the first range that reaches new */
-		size_t middle = first + (last - first) / 2;
-
-		if (e->ranges[middle].end < new.start)
-			first = middle + 1;
-		else
-			last = middle;
-	}
-	for (; last < e->count && e->ranges[last].start <= new.end; last++) {
-		new.start = MIN(new.start, e->ranges[last].start);
-		new.end = MAX(new.end, e->ranges[last].end);
-	}
-	if (first == last)
-		e->ranges =
-		    tally_realloc(e->ranges, (e->count + 1) * sizeof(new));
-	memmove(e->ranges + first + 1, e->ranges + last,
-	    (e->count - last) * sizeof(new));
-	e->ranges[first] = new;
-	e->count = e->count + 1 - (last - first);
 }
 
 void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append)
@@ -58,13 +29,13 @@ void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append)
 	if (e->appends)
 		end = MIN(end, e->append_offset);
 	if (offset < end)
-		add_range(e, (struct edit_range){offset, end});
+		ranges_add(&e->written, (struct range){offset, end});
 	if (!len)
 		e->min_size = MAX(e->min_size, end);
 }
 
-static int copy_range(struct caller *c, struct pending *from,
-    struct edit_range r, struct pending *to, uint64_t offset)
+static int copy_range(struct caller *c, struct pending *from, struct range r,
+    struct pending *to, uint64_t offset)
 {
 	struct tally_buf part = tally_buf(BLOB_CHUNK);
 	size_t done = 0;
@@ -89,15 +60,16 @@ int edits_rebase(
 	int err = e->truncates ? pending_resize(to, c, e->truncated_size) : 0;
 	uint64_t end;
 
-	for (size_t i = 0; !err && i < e->count; i++)
-		err = copy_range(c, from, e->ranges[i], to, e->ranges[i].start);
+	for (size_t i = 0; !err && i < e->written.count; i++)
+		err = copy_range(c, from, e->written.items[i], to,
+		    e->written.items[i].start);
 	if (!err && pending_size(to) < e->min_size)
 		err = pending_resize(to, c, e->min_size);
 	end = pending_size(to);
 	if (!err && e->appends)
 		err = copy_range(c, from,
-		    (struct edit_range){e->append_offset, pending_size(from)},
-		    to, end);
+		    (struct range){e->append_offset, pending_size(from)}, to,
+		    end);
 	if (!err)
 		e->append_offset = end;
 	return err;

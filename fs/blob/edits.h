@@ -8,19 +8,14 @@
 #define TALLY_FS_BLOB_EDITS_H
 
 #include "fs/blob/pending.h"
-
-struct edit_range {
-	uint64_t start;
-	uint64_t end; /* exclusive */
-};
+#include "fs/blob/ranges.h"
 
 /* All zero is an empty record. */
 struct edits {
 	bool truncates;
 	uint64_t truncated_size;
-	struct edit_range *ranges; /* sorted, and not adjacent */
-	size_t count;
-	uint64_t min_size; /* from writes of no bytes; see ops_allocate.c */
+	struct ranges written; /* at fixed offsets */
+	uint64_t min_size;     /* from writes of no bytes; see ops_allocate.c */
 	bool appends;
 	uint64_t append_offset; /* everything from here moves with the end */
 };

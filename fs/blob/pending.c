@@ -1,4 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+/* A write to a stored chunk, its base, does not download that chunk. The buffer
+ * is then partial: of the first base_len bytes, it holds only those written.
+ * Small changes are sent as a patch, which a node applies to the base. The base
+ * is downloaded only if the chunk must be uploaded whole. */
 #include <config.h>
 
 #include "fs/blob/pending.h"
@@ -8,6 +12,8 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
+#include "fs/blob/ranges.h"
+#include "fs/blob/reader.h"
 #include "fs/blob/transfer.h"
 
 enum {
@@ -19,7 +25,13 @@ struct buffer {
 	uint8_t *p;    /* BLOB_CHUNK bytes, or NULL */
 	size_t filled; /* the bytes after these count as zeros */
 	uint64_t index;
-	uint64_t used; /* clock at the last use; 0 = holds no chunk */
+	uint64_t used;   /* clock at the last use; 0 = holds no chunk */
+	size_t base_len; /* 0 = the chunk has no base */
+	/* All differences from the base, except for added zeros. They outlast
+	 * the upload, so that a conflicting commit can be redone from memory.
+	 */
+	struct ranges written;
+	bool is_partial;
 	bool is_dirty;
 	bool is_complete; /* the last write reached its end */
 };
@@ -32,7 +44,9 @@ struct upload {
 struct pending {
 	struct remote *remote;
 	uint64_t size;
-	struct tally_buf hashes; /* not valid for dirty or uploading chunks */
+	/* For a dirty chunk, that of its base; not valid during an upload. */
+	struct tally_buf hashes;
+	struct reader *reader; /* for the bytes that no buffer holds */
 	struct buffer buffers[BUFFERS];
 	struct buffer *current;
 	uint64_t clock;
@@ -46,6 +60,7 @@ struct pending *pending_new(struct remote *remote, const struct blob_list *list)
 	struct pending *d = tally_new(struct pending);
 
 	d->remote = remote;
+	d->reader = reader_new(remote);
 	d->size = list->size;
 	d->current = d->buffers;
 	tally_buf_init(&d->hashes, (size_t)BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
@@ -63,8 +78,11 @@ void pending_free(struct pending *d)
 		transfer_stop(&d->uploads[i].job);
 		tally_buf_fini(&d->uploads[i].job.data);
 	}
-	for (int i = 0; i < BUFFERS; i++)
+	for (int i = 0; i < BUFFERS; i++) {
 		free(d->buffers[i].p);
+		ranges_reset(&d->buffers[i].written);
+	}
+	reader_free(d->reader);
 	tally_buf_fini(&d->hashes);
 	free(d);
 }
@@ -109,6 +127,128 @@ static struct tally_bytes chunk_of(const struct pending *d, struct buffer *b)
 	return tally_bytes(b->p, len);
 }
 
+/* Make b hold no chunk. It retains its memory. */
+static void clear(struct buffer *b)
+{
+	ranges_reset(&b->written);
+	*b = (struct buffer){.p = b->p};
+}
+
+/* --- bases and patches */
+
+/* Return true if b lacks any of these bytes. */
+static bool lacks(const struct buffer *b, size_t start, size_t end)
+{
+	end = MIN(end, b->base_len);
+	if (!b->is_partial || start >= end)
+		return false;
+	return ranges_gap(&b->written, (struct range){start, end}).start < end;
+}
+
+/* Copy the bytes of the base at start into b, except where it was written. */
+static void merge(struct buffer *b, size_t start, struct tally_bytes base)
+{
+	struct range rest = {start, start + base.len};
+
+	while (rest.start < rest.end) {
+		const struct range gap = ranges_gap(&b->written, rest);
+
+		memcpy(b->p + gap.start, base.p + (gap.start - start),
+		    gap.end - gap.start);
+		rest.start = gap.end;
+	}
+}
+
+/* Download whatever b lacks. */
+static int make_whole(struct pending *d, struct caller *c, struct buffer *b)
+{
+	struct tally_buf base = {0};
+	int err = 0;
+
+	if (lacks(b, 0, BLOB_CHUNK)) {
+		err =
+		    remote_chunk_get(d->remote, c, hash_of(d, b->index), &base);
+		if (!err && base.len < b->base_len)
+			err = tally_fail(&c->msg, TALLY_EIO,
+			    "a chunk of this blob is too short; run tally blob "
+			    "verify");
+		if (!err)
+			merge(b, 0, tally_bytes(base.p, b->base_len));
+	}
+	if (!err)
+		b->is_partial = false;
+	tally_buf_fini(&base);
+	return err;
+}
+
+static bool fits_patch(const struct buffer *b)
+{
+	size_t len = 0;
+
+	for (size_t i = 0; i < b->written.count; i++)
+		len += CHUNK_EXTENT_HEAD_LEN + b->written.items[i].end -
+		       b->written.items[i].start;
+	return b->base_len && len <= CHUNK_PATCH_BYTES_MAX;
+}
+
+static int send_patch(struct pending *d, struct caller *c, struct buffer *b)
+{
+	struct tally_buf extents = tally_buf(CHUNK_PATCH_BYTES_MAX);
+	struct chunk_edit e = {.base = hash_of(d, b->index),
+	    .len = blob_chunk_len(d->size, b->index)};
+	uint8_t hash[BLOB_HASH_LEN];
+	int err;
+
+	for (size_t i = 0; i < b->written.count; i++) {
+		const struct range r = b->written.items[i];
+
+		chunk_patch_put_extent(r.start,
+		    tally_bytes(b->p + r.start, r.end - r.start), &extents);
+	}
+	e.extents = tally_buf_bytes(&extents);
+	err = extents.err ? extents.err
+			  : remote_chunk_patch(d->remote, c, &e, hash);
+	if (!err)
+		memcpy(hash_of(d, b->index), hash, sizeof(hash));
+	tally_buf_fini(&extents);
+	return err;
+}
+
+/* The content of b has been stored, and is the base of further changes. */
+static void set_stored(const struct pending *d, struct buffer *b)
+{
+	b->base_len = chunk_of(d, b).len;
+	b->is_dirty = false;
+}
+
+static void set_dirty(struct buffer *b)
+{
+	if (!b->is_dirty)
+		ranges_reset(&b->written);
+	b->is_dirty = true;
+}
+
+/* Store the changes in b as a patch if possible. If b is still dirty after a
+ * success, it is whole, and the caller must upload it. */
+static int try_patch(struct pending *d, struct caller *c, struct buffer *b)
+{
+	int err;
+
+	if (!b->is_dirty)
+		return 0;
+	if (!fits_patch(b))
+		return make_whole(d, c, b);
+	err = send_patch(d, c, b);
+	if (!err)
+		set_stored(d, b);
+	/* The node is too old, or cannot use a base that b may not need. */
+	if (err == TALLY_ENOTFOUND) {
+		c->msg.text[0] = '\0';
+		return make_whole(d, c, b);
+	}
+	return err;
+}
+
 /* --- uploads */
 
 /* A failed upload retains its data, and is repeated by the next call. */
@@ -141,12 +281,14 @@ static bool is_uploading(const struct pending *d, uint64_t index)
 	return false;
 }
 
-/* If b is dirty, hand its memory to an upload. */
+/* If b is dirty, store it as a patch or hand its memory to an upload. */
 static int start_upload(struct pending *d, struct caller *c, struct buffer *b)
 {
 	struct upload *u = &d->uploads[d->oldest_upload];
-	int err = b->is_dirty ? finish_upload(d, c, u) : 0;
+	int err = try_patch(d, c, b);
 
+	if (!err && b->is_dirty)
+		err = finish_upload(d, c, u);
 	if (err || !b->is_dirty)
 		return err;
 	d->oldest_upload = (d->oldest_upload + 1) % UPLOADS;
@@ -155,56 +297,59 @@ static int start_upload(struct pending *d, struct caller *c, struct buffer *b)
 		.is_upload = true,
 		.data = {
 		    .p = b->p, .len = chunk_of(d, b).len, .cap = BLOB_CHUNK}}};
-	*b = (struct buffer){0};
+	b->p = NULL;
+	clear(b);
 	transfer_start(&u->job);
 	return 0;
 }
 
 /* --- buffers */
 
-/* Load a chunk into b. With is_new, its present content is not needed. */
-static int fetch(struct pending *d, struct caller *c, struct buffer *b,
+/* Assign b to a chunk. With is_new, its present content is not needed. */
+static int assign(struct pending *d, struct caller *c, struct buffer *b,
     uint64_t index, bool is_new)
 {
-	struct tally_buf old = {0};
 	int err = start_upload(d, c, b);
 
-	if (!err && (!is_new || is_uploading(d, index)))
+	if (!err && is_uploading(d, index))
 		err = finish_uploads(d, c);
-	if (!err && !is_new)
-		err = remote_chunk_get(d->remote, c, hash_of(d, index), &old);
-	if (!err && !b->p)
+	if (err)
+		return err;
+	if (!b->p)
 		b->p = tally_try_alloc(BLOB_CHUNK);
-	if (!err && !b->p)
-		err = TALLY_ENOMEM;
-	if (!err) {
-		if (old.len)
-			memcpy(b->p, old.p, old.len);
-		*b = (struct buffer){
-		    .p = b->p, .filled = old.len, .index = index};
-	}
-	tally_buf_fini(&old);
-	return err;
+	if (!b->p)
+		return TALLY_ENOMEM;
+	clear(b);
+	b->index = index;
+	b->is_partial = !is_new;
+	b->filled = b->base_len = is_new ? 0 : blob_chunk_len(d->size, index);
+	return 0;
+}
+
+static struct buffer *find(struct pending *d, uint64_t index)
+{
+	for (struct buffer *b = d->buffers; b < d->buffers + BUFFERS; b++)
+		if (b->used && b->index == index)
+			return b;
+	return NULL;
 }
 
 /* Make a chunk d->current. */
 static int load(
     struct pending *d, struct caller *c, uint64_t index, bool is_new)
 {
-	struct buffer *b = d->buffers;
+	struct buffer *b = find(d, index);
 	int err = 0;
 
-	while (b < d->buffers + BUFFERS && !(b->used && b->index == index))
-		b++;
-	if (b == d->buffers + BUFFERS) {
-		if (d->current->is_complete)
+	if (!b) {
+		if (d->current->is_complete && !fits_patch(d->current))
 			err = start_upload(d, c, d->current);
 		b = d->buffers;
 		for (int i = 1; i < BUFFERS; i++)
 			if (d->buffers[i].used < b->used)
 				b = &d->buffers[i];
 		if (!err)
-			err = fetch(d, c, b, index,
+			err = assign(d, c, b, index,
 			    is_new || index >= blob_chunks(d->size));
 	}
 	if (!err) {
@@ -221,6 +366,8 @@ static int shrink(struct pending *d, struct caller *c, uint64_t size)
 	size_t rest = size % BLOB_CHUNK;
 	int err = rest ? load(d, c, size / BLOB_CHUNK, false) : 0;
 
+	if (!err && rest)
+		err = make_whole(d, c, d->current);
 	if (!err)
 		err = finish_uploads(d, c);
 	if (err)
@@ -228,11 +375,13 @@ static int shrink(struct pending *d, struct caller *c, uint64_t size)
 	if (rest) {
 		fill(d->current, rest);
 		d->current->filled = rest;
-		d->current->is_dirty = true;
+		/* If the blob grows again, the base would not yield zeros. */
+		d->current->base_len = 0;
+		set_dirty(d->current);
 	}
 	for (struct buffer *b = d->buffers; b < d->buffers + BUFFERS; b++)
 		if (b->index >= blob_chunks(size))
-			*b = (struct buffer){.p = b->p};
+			clear(b);
 	return set_size(d, size);
 }
 
@@ -246,7 +395,8 @@ static int grow(struct pending *d, struct caller *c, uint64_t size)
 
 	if (old_size % BLOB_CHUNK) { /* the last chunk becomes longer */
 		err = load(d, c, index - 1, false);
-		d->current->is_dirty |= !err;
+		if (!err)
+			set_dirty(d->current);
 	}
 	if (!err && index < last)
 		err = remote_chunk_put(
@@ -259,7 +409,8 @@ static int grow(struct pending *d, struct caller *c, uint64_t size)
 		memcpy(hash_of(d, index), zero_hash, BLOB_HASH_LEN);
 	if (index == last && size % BLOB_CHUNK) {
 		err = load(d, c, index, true);
-		d->current->is_dirty |= !err;
+		if (!err)
+			set_dirty(d->current);
 	}
 	if (err) {
 		(void)set_size(d, old_size);
@@ -302,7 +453,8 @@ static int put(struct pending *d, struct caller *c, uint64_t offset,
 	fill(b, start);
 	memcpy(b->p + start, part.p, part.len);
 	b->filled = MAX(b->filled, end);
-	b->is_dirty = true;
+	set_dirty(b);
+	ranges_add(&b->written, (struct range){start, end});
 	b->is_complete = end == BLOB_CHUNK;
 	return 0;
 }
@@ -344,43 +496,101 @@ bool pending_is_stored(
 	return !d->has_long_tail && MIN(offset + len, d->size) <= out->size;
 }
 
+/* Read within a stored chunk of chunk_len bytes, and append the result to out.
+ */
+static int read_stored(struct pending *d, struct caller *c, size_t chunk_len,
+    uint64_t offset, size_t len, struct tally_buf *out)
+{
+	const uint64_t index = offset / BLOB_CHUNK;
+	/* The later chunks may not be stored, so they must not be prefetched.
+	 */
+	const struct blob_list list = {.size = index * BLOB_CHUNK + chunk_len,
+	    .n = (uint32_t)index + 1,
+	    .hashes = d->hashes.p};
+	struct file_data data = {.buf = *out};
+	int err = reader_read(d->reader, c, &list, offset, len, &data);
+
+	*out = data.buf;
+	if (!err && data.shared)
+		tally_buf_put(out, data.bytes.p, data.bytes.len);
+	shared_buf_unref(data.shared);
+	return err ? err : out->err;
+}
+
+/* Read within one chunk. */
+static int get(struct pending *d, struct caller *c, uint64_t offset, size_t len,
+    struct tally_buf *out)
+{
+	const uint64_t index = offset / BLOB_CHUNK;
+	const size_t start = offset % BLOB_CHUNK;
+	struct buffer *b = find(d, index);
+	int err = 0;
+
+	if (!b) {
+		if (is_uploading(d, index))
+			err = finish_uploads(d, c);
+		return err ? err
+			   : read_stored(d, c, blob_chunk_len(d->size, index),
+				 offset, len, out);
+	}
+	if (lacks(b, start, start + len)) {
+		struct tally_buf base = tally_buf(BLOB_CHUNK);
+
+		err = read_stored(d, c, b->base_len, offset, len, &base);
+		if (!err)
+			merge(b, start, tally_buf_bytes(&base));
+		tally_buf_fini(&base);
+	}
+	if (err)
+		return err;
+	fill(b, start + len);
+	tally_buf_put(out, b->p + start, len);
+	return out->err;
+}
+
+static int cut_long_tail(struct pending *d, struct caller *c)
+{
+	int err = d->has_long_tail ? shrink(d, c, d->size) : 0;
+
+	d->has_long_tail = err != 0;
+	return err;
+}
+
 int pending_read(struct pending *d, struct caller *c, uint64_t offset,
     size_t len, struct tally_buf *out)
 {
 	uint64_t end = MIN(offset + len, d->size);
+	int err = cut_long_tail(d, c);
 
-	while (offset < end) {
-		size_t start = offset % BLOB_CHUNK,
-		       n = MIN(BLOB_CHUNK - start, end - offset);
-		int err = load(d, c, offset / BLOB_CHUNK, false);
+	while (!err && offset < end) {
+		size_t n = MIN(BLOB_CHUNK - offset % BLOB_CHUNK, end - offset);
 
-		if (err)
-			return err;
-		fill(d->current, start + n);
-		tally_buf_put(out, d->current->p + start, n);
+		err = get(d, c, offset, n, out);
 		offset += n;
 	}
-	return out->err;
+	return err;
 }
 
 int pending_upload(struct pending *d, struct caller *c, struct blob_list *out)
 {
-	int err = d->has_long_tail ? shrink(d, c, d->size) : 0;
+	int err = cut_long_tail(d, c);
 	struct buffer *last = d->current;
 
-	d->has_long_tail = err != 0;
 	for (struct buffer *b = d->buffers; !err && b < d->buffers + BUFFERS;
 	     b++)
 		if (b != last)
 			err = start_upload(d, c, b);
 	/* The current chunk stays in memory, for a writer that continues. */
-	if (!err && last->is_dirty)
+	if (!err)
+		err = try_patch(d, c, last);
+	if (!err && last->is_dirty) {
 		err = remote_chunk_put(
 		    d->remote, c, chunk_of(d, last), hash_of(d, last->index));
-	if (!err) {
-		last->is_dirty = false;
-		err = finish_uploads(d, c);
+		if (!err)
+			set_stored(d, last);
 	}
+	if (!err)
+		err = finish_uploads(d, c);
 	*out = (struct blob_list){.size = d->size,
 	    .n = (uint32_t)blob_chunks(d->size),
 	    .hashes = d->hashes.p};
@@ -395,6 +605,8 @@ bool pending_inline(struct pending *d, struct remote_commit *out)
 	    d->size > remote_max_inline_blob(d->remote))
 		return false;
 	if (!b->is_dirty || b->index != 0 || d->has_long_tail)
+		return false;
+	if (b->base_len) /* its hash is still needed */
 		return false;
 	/* The buffer stays dirty, since the commit may fail. */
 	out->content = chunk_of(d, b);

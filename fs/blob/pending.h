@@ -38,4 +38,11 @@ int pending_upload(struct pending *d, struct caller *c,
  * out->content, and return true. They are valid until d is changed. */
 bool pending_inline(struct pending *d, struct remote_commit *out);
 
+/* Return true if err can mean that a stored chunk, on which changes are based,
+ * has been collected or is no longer granted to this client. */
+static inline bool pending_lacks_base(int err)
+{
+	return err == TALLY_ECORRUPT || err == TALLY_EACCES;
+}
+
 #endif

@@ -7,6 +7,10 @@ enum { INTERRUPT_POLL_MS = 50 };
 
 int transfer_run(struct transfer *t, struct caller *c)
 {
+	if (t->request) {
+		t->job.err = t->request(t, c);
+		return t->job.err;
+	}
 	t->job.err = t->is_upload
 			 ? remote_chunk_put(
 			       t->remote, c, tally_buf_bytes(&t->data), t->hash)

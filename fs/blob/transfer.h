@@ -18,6 +18,8 @@ struct transfer {
 	/* The user that a background download names for the audit trail. */
 	bool has_reader;
 	uint32_t reader;
+	/* If not NULL, a request to run instead of transferring a chunk. */
+	int (*request)(struct transfer *t, struct caller *c);
 	/* Private. */
 	struct job job;
 	bool is_running;

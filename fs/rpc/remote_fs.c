@@ -479,25 +479,35 @@ int remote_publish(struct remote *r, struct caller *c, const char *topic,
 	return call_fini(&k, call_run(r, c, &k));
 }
 
-int remote_chunk_put(struct remote *r, struct caller *c,
-    struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+/* Run a call that stores a chunk. */
+static int call_for_hash(struct remote *r, struct caller *c,
+    struct remote_call *k, uint8_t out_hash[BLOB_HASH_LEN])
 {
 	const char *hex;
-	struct remote_call k;
 	cJSON *json;
 	int err;
 
-	call_init(&k, "blob_chunk_set", NULL);
 	/* It can be repeated after an outage of any length. */
-	k.request.is_preparatory = c->waits_for != NULL;
-	call_body(&k, data);
-	k.request.deadline_ms = CHUNK_DEADLINE_MS;
-	err = call_for_json(r, c, &k, &json);
+	k->request.is_preparatory = c->waits_for != NULL;
+	k->request.deadline_ms = CHUNK_DEADLINE_MS;
+	k->request.raw = false;
+	err = call_run(r, c, k);
+	json = err ? NULL : json_parse(&k->response.body);
 	hex = json_get_str(json, "hash");
 	if (!err && (!hex || !blob_unhex(tally_bytes_str(hex), out_hash)))
 		err = fail_malformed(c);
 	cJSON_Delete(json);
 	return err;
+}
+
+int remote_chunk_put(struct remote *r, struct caller *c,
+    struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+{
+	struct remote_call k;
+
+	call_init(&k, "blob_chunk_set", NULL);
+	call_body(&k, data);
+	return call_fini(&k, call_for_hash(r, c, &k, out_hash));
 }
 
 /* The mount names only chunks that it has stored or read about, so to its
@@ -550,6 +560,26 @@ int remote_chunk_get_range(struct remote *r, struct caller *c,
 	}
 	*inout_start = *inout_len = 0;
 	return remote_chunk_get(r, c, hash, out);
+}
+
+int remote_chunk_patch(struct remote *r, struct caller *c,
+    const struct chunk_edit *e, uint8_t out_hash[BLOB_HASH_LEN])
+{
+	char hex[BLOB_HEX_LEN + 1];
+	struct remote_call k;
+	int err;
+
+	blob_hex(e->base, hex);
+	call_init(&k, "blob_patch", NULL);
+	remote_target_text(&k.target, "hash", hex);
+	remote_target_u64(&k.target, "size", e->len);
+	call_body(&k, e->extents);
+	k.request.has_fallback = true;
+	err = call_for_hash(r, c, &k, out_hash);
+	/* Also if an earlier attempt has left the outcome unknown. */
+	if (k.response.status == 403 || k.response.status == 404)
+		err = TALLY_ENOTFOUND;
+	return call_fini(&k, err);
 }
 
 static void call_chunks(struct remote_call *k, const struct blob_list *list)

@@ -13,7 +13,7 @@
 #include "client/client.h"
 #include "fs/rpc/remote.h"
 #include "wire/attr.h"
-#include "wire/record/blob.h"
+#include "wire/record/chunk_patch.h"
 #include "wire/path.h"
 
 #define REMOTE_BLOBS "blobs"
@@ -190,6 +190,11 @@ int remote_chunk_get(struct remote *r, struct caller *c,
 int remote_chunk_get_range(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], uint32_t *inout_start,
     uint32_t *inout_len, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Like remote_chunk_put for the result of e. Fails with TALLY_ENOTFOUND if the
+ * node lacks the base, denies access, or runs 0.12.0, which lacks the route. */
+int remote_chunk_patch(struct remote *r, struct caller *c,
+    const struct chunk_edit *e,
+    uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
 /* Protect chunks from collection for another grace period. */
 int remote_chunks_retain(struct remote *r, struct caller *c,
     const struct blob_list *list) TALLY_MUST_CHECK;

@@ -55,6 +55,11 @@ corrupt_page "$work"/d/data/blobs/cache/??/*
 [ ! -s "$work/page" ] || fail "a corrupt page was served"
 put_object "$work/object"
 wait_for page_is_intact 200
+
+echo "an append extends a chunk that only the bucket has"
+drop_cache
+echo line | tee -a "$work/paged" >>"$b/paged"
+is_stored paged "$work/paged"
 rm "$b/paged"
 
 echo "past states do not depend on the bucket's objects"

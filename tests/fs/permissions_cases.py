@@ -19,7 +19,7 @@ VALUES = "keys", "cache"
 # Operations that name no file, or whose rules tests/integ/test_callers.py checks.
 WITHOUT_FILES = set("""
     lock_open lock_renew lock_release lock_wait fs_unlock blob_chunk_get blob_chunk_set
-    blob_retain disconnect_local disconnect_all alias_create alias_revoke backup_list ui
+    blob_patch blob_retain disconnect_local disconnect_all alias_create alias_revoke backup_list ui
     watch_progress dashboard metrics_history
     """.split())
 

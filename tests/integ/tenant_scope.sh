@@ -136,6 +136,8 @@ probe() {
 	python3 -c 'import sys; sys.stdout.buffer.write(bytes.fromhex(sys.argv[1]))' "$2" >"$work/hash"
 	expect "$3" "$1" "blob/chunk?hash=$2"
 	cat "$work/out"
+	expect "$3" "$1" "blob/patch?hash=$2&size=9" --data-binary ""
+	cat "$work/out"
 	for target in retain 'commit?size=8&key=copy'; do
 		expect "$3" "$1" "blob/$target" --data-binary "@$work/hash"
 		cat "$work/out"

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Callers, file modes, inode addressing and fences ("Identity and permissions" in doc/API.md)."""
 import base64
+import hashlib
 import json
 import shutil
+import struct
 
 import pytest
 from tallytest import RAW, V1, Client, Node, run, wait_for
@@ -217,12 +219,29 @@ def test_a_hash_grants_nothing(node, root):
     for digest in guess, "0" * 64:  # a wrong guess gets the same response
         other.get(f"blob/chunk?hash={digest}", fails="EACCES")
         other.post("blob/commit?key=copy&size=8", bytes.fromhex(digest), fails="EACCES")
+        other.post(f"blob/patch?hash={digest}&size=8", b"", fails="EACCES")
         other.post("blob/retain", bytes.fromhex(digest), fails="EACCES")
     other.post("load?space=blobs", record, fails="EACCES")
     root.post("fs/setattr?space=blobs&path=chunked&perm=644")
     other.get("fs/read?space=blobs&path=chunked")
     assert other.get(f"blob/chunk?hash={guess}") == "secret"
     node.client(uid=1002).get(f"blob/chunk?hash={guess}", fails="EACCES")
+
+
+def test_a_patch_yields_the_hash_of_its_result(node):
+    def extent(offset, data):
+        return struct.pack("<II", offset, len(data)) + data
+
+    client = node.client(key=node.create_key("--prefix", "patch/", "--role", "readwrite"))
+    digest = client.post("blob/chunk", b"abc")["hash"]
+    for body, result in [(extent(3, b"d"), b"abcd"), (extent(5, b"e"), b"abcd\0e"),
+                         (extent(6, b"f") + extent(0, b"A"), b"Abcd\0ef"),
+                         (b"", b"Ab"), (b"", b"Ab\0"), (b"", b"Ab\0")]:
+        digest = client.post(f"blob/patch?hash={digest}&size={len(result)}", body)["hash"]
+        assert digest == hashlib.blake2b(result, digest_size=32).hexdigest()
+    for size, body in [(0, b""), (2**22 + 1, b""), (2**32 + 1, b""), (3, extent(3, b"x")),
+                       (3, extent(2**32 - 1, b"xx")), (3, extent(0, b"xx")[:-1])]:
+        client.post(f"blob/patch?hash={digest}&size={size}", body, fails="EINVAL")
 
 
 def test_a_commit_with_inline_content_equals_one_with_its_hash(node, root):

@@ -200,6 +200,7 @@ def blobs(call):
     call("blob_set", b"contents", key="sample")
     digest = call("blob_chunk_set", b"chunk")["hash"]
     call("blob_chunk_get", hash=digest)
+    call("blob_patch", b"\5\0\0\0\1\0\0\0s", hash=digest, size=6)
     call("blob_retain", bytes.fromhex(digest))
     call("blob_commit", bytes.fromhex(digest), key="b", size=5)
     call("blob_iterate")

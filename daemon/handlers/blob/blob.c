@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 
+#include "daemon/api/read_barrier.h"
 #include "daemon/api/revocation.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/past.h"
@@ -159,6 +160,30 @@ int transfer_check_indexed(struct request *r, const uint8_t hash[BLOB_HASH_LEN])
 	return err ? err
 		   : query_chunk(r->view.txn, &r->view.scope, hash,
 			 ttl_to_ms(r->host->opts.conf->blobs.grace_s));
+}
+
+bool transfer_may_read(struct request *r, const char *hex,
+    uint8_t out_hash[BLOB_HASH_LEN], int *out_err)
+{
+	int err;
+
+	if (!blob_unhex(tally_bytes_str(hex), out_hash)) {
+		*out_err = request_fail(r, TALLY_EINVAL,
+		    "\"hash\" must be %d hexadecimal digits", BLOB_HEX_LEN);
+		return false;
+	}
+	err = chunk_grant_check(r, tally_bytes(out_hash, BLOB_HASH_LEN));
+	if (!err && transfer_checks_chunks(r))
+		err = transfer_check_indexed(r, out_hash);
+	/* Only a miss needs a quorum: the tenant may just have stored it. */
+	if ((err == TALLY_ENOTFOUND || err == TALLY_EACCES) &&
+	    !r->view.barrier) {
+		r->msg.text[0] = '\0';
+		*out_err = read_barrier_run(r, OP_BARRIER_ALL);
+		return false;
+	}
+	*out_err = err == TALLY_ENOTFOUND ? transfer_fail_missing(r) : err;
+	return !err;
 }
 
 void transfer_put_chunks(struct request *r, const struct blob_list *list,

@@ -54,6 +54,12 @@ static inline bool transfer_checks_chunks(const struct request *r)
 int transfer_check_indexed(
     struct request *r, const uint8_t hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
 
+/* Parse the argument "hash", and report whether the client may read that chunk.
+ * If not, the handler must return *out_err. That is 0 if a read barrier has
+ * taken over the request, and calls the handler again. */
+bool transfer_may_read(struct request *r, const char *hex,
+    uint8_t out_hash[BLOB_HASH_LEN], int *out_err);
+
 /* Append to the items of a CMD_CHUNKS what the client needs in order to use the
  * chunks of list. Their lengths are verified if is_sized is set. */
 void transfer_put_chunks(struct request *r, const struct blob_list *list,

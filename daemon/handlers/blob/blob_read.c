@@ -282,25 +282,13 @@ int handle_blob_chunk_get(
 	uint8_t *hash = arena_alloc(&r->arena, BLOB_HASH_LEN);
 	int err;
 
-	if (!blob_unhex(tally_bytes_str(a->hash), hash))
-		return request_fail(r, TALLY_EINVAL,
-		    "\"hash\" must be %d hexadecimal digits", BLOB_HEX_LEN);
 	if (a->offset >= BLOB_CHUNK || a->length > BLOB_CHUNK)
 		return request_fail(r, TALLY_EINVAL,
 		    "\"offset\" and \"length\" must lie within a chunk of %d "
 		    "bytes",
 		    BLOB_CHUNK);
-	err = chunk_grant_check(r, tally_bytes(hash, BLOB_HASH_LEN));
-	if (!err && transfer_checks_chunks(r))
-		err = transfer_check_indexed(r, hash);
-	/* Only a miss needs a quorum: the tenant may just have stored it. */
-	if ((err == TALLY_ENOTFOUND || err == TALLY_EACCES) &&
-	    !r->view.barrier) {
-		r->msg.text[0] = '\0';
-		return read_barrier_run(r, OP_BARRIER_ALL);
-	}
-	if (err)
-		return err == TALLY_ENOTFOUND ? transfer_fail_missing(r) : err;
+	if (!transfer_may_read(r, a->hash, hash, &err))
+		return err;
 	d->list = (struct blob_list){.n = 1, .hashes = hash};
 	d->offset = a->offset;
 	d->end = a->length ? MIN(a->offset + a->length, (uint64_t)BLOB_CHUNK)

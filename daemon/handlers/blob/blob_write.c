@@ -28,6 +28,7 @@ struct upload {
 	struct tally_buf received;   /* not yet given to a worker */
 	struct tally_buf chunk;      /* being stored */
 	uint8_t hash[BLOB_HASH_LEN]; /* of that chunk */
+	struct chunk_edit edit;      /* that yields it, for blob/patch */
 	struct tally_buf hashes;     /* of the stored chunks */
 	struct blob_list list;       /* being checked for a quorum */
 	struct blob_target target;   /* of cmd, once it is known */
@@ -171,6 +172,8 @@ static int run_store(struct blob *b, struct transfer *t)
 {
 	struct upload *u = upload_of(t);
 
+	if (u->edit.base)
+		return blob_put_edited(b, &u->edit, u->chunk.p, u->hash);
 	if (u->finish != finish_chunk)
 		return blob_put_deferred(
 		    b, tally_buf_bytes(&u->chunk), u->hash);
@@ -369,6 +372,54 @@ int handle_blob_chunk_set(struct request *r)
 	u->finish = finish_chunk;
 	receive(r, BLOB_CHUNK);
 	return err;
+}
+
+/* Runs on a worker. */
+static int run_edit(struct blob *b, struct transfer *t)
+{
+	struct upload *u = upload_of(t);
+
+	if (!tally_buf_reserve(&u->chunk, BLOB_CHUNK))
+		return TALLY_ENOMEM;
+	u->chunk.len = u->edit.len;
+	return blob_edit(b, &u->edit, u->chunk.p, u->hash);
+}
+
+/* Continue as if the client had uploaded the result, under the same limits. */
+static int on_edited(struct transfer *t)
+{
+	if (must_claim(t->request))
+		return on_hashed(t);
+	transfer_submit(t, BLOB_WRITES, run_store, on_stored);
+	return 0;
+}
+
+int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
+{
+	uint8_t *base = arena_alloc(&r->arena, BLOB_HASH_LEN);
+	const struct chunk_edit edit = {
+	    .base = base, .len = (uint32_t)a->size, .extents = a->extents};
+	struct upload *u;
+	int err;
+
+	if (!chunk_edit_is_valid(&edit))
+		return request_fail(r, TALLY_EINVAL,
+		    "\"size\" must be positive, and the body must consist of "
+		    "extents that end within it");
+	if (!transfer_may_read(r, a->hash, base, &err))
+		return err;
+	err = upload_begin(r, 0, &u);
+	if (err)
+		return err;
+	u->edit = edit;
+	/* A worker may outlast the connection, which owns the body. */
+	u->edit.extents = arena_copy(&r->arena, a->extents);
+	u->size = edit.len;
+	u->is_received = true;
+	u->finish = finish_chunk;
+	u->transfer.names_chunks = true;
+	transfer_submit(&u->transfer, BLOB_WRITES, run_edit, on_edited);
+	return 0;
 }
 
 static int on_retained(struct transfer *t)

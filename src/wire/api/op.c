@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "wire/record/api_key.h"
-#include "wire/record/blob.h"
+#include "wire/record/chunk_patch.h"
 #include "wire/replication/cmd.h"
 #include "wire/record/lock.h"
 #include "wire/replication/msg.h"

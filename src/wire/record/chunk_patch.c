@@ -8,7 +8,6 @@
 #include <sys/param.h>
 
 enum {
-	EXTENT_HEAD_LEN = 8,
 	BLOCK = 32, /* the unit of comparison */
 	STRIDE = 4096,
 };
@@ -21,13 +20,21 @@ static bool is_same(
 	return at + len <= base.len && !memcmp(data.p + at, base.p + at, len);
 }
 
+void chunk_patch_put_extent(
+    size_t offset, struct tally_bytes data, struct tally_buf *out)
+{
+	tally_buf_le32(out, (uint32_t)offset);
+	tally_buf_le32(out, (uint32_t)data.len);
+	tally_buf_put(out, data.p, data.len);
+}
+
 bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
     size_t max, struct tally_buf *out)
 {
 	const size_t start = out->len;
 
 	for (size_t at = 0, end; at < data.len; at = end) {
-		const size_t used = out->len - start + EXTENT_HEAD_LEN;
+		const size_t used = out->len - start + CHUNK_EXTENT_HEAD_LEN;
 
 		end = at + STRIDE;
 		if (at % STRIDE == 0 && is_same(data, base, at, STRIDE))
@@ -43,9 +50,8 @@ bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
 			out->len = start;
 			return false;
 		}
-		tally_buf_le32(out, (uint32_t)at);
-		tally_buf_le32(out, (uint32_t)(end - at));
-		tally_buf_put(out, data.p + at, end - at);
+		chunk_patch_put_extent(
+		    at, tally_bytes(data.p + at, end - at), out);
 	}
 	return true;
 }
@@ -75,6 +81,26 @@ int chunk_patch_apply(struct tally_bytes extents, uint8_t *chunk)
 bool chunk_patch_is_valid(struct tally_bytes extents, size_t len)
 {
 	return walk(extents, NULL, len) == 0;
+}
+
+bool chunk_edit_is_valid(const struct chunk_edit *e)
+{
+	return e->len && e->len <= BLOB_CHUNK &&
+	       chunk_patch_is_valid(e->extents, e->len);
+}
+
+size_t chunk_patch_start(struct tally_bytes extents)
+{
+	struct tally_reader r = tally_reader(extents.p, extents.len);
+	size_t start = BLOB_CHUNK;
+
+	while (r.left && !r.bad) {
+		const size_t at = rd_le32(&r);
+
+		(void)rd_bytes(&r, rd_le32(&r));
+		start = MIN(start, at);
+	}
+	return start;
 }
 
 void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain)

@@ -13,11 +13,23 @@
 #include "wire/record/blob.h"
 
 enum {
+	CHUNK_EXTENT_HEAD_LEN = 8,
 	/* Limits for one command. */
 	CHUNK_PATCHES_MAX = 64,
 	CHUNK_PATCH_BYTES_MAX = 512 << 10,
 };
 
+/* A request for a new chunk: the stored chunk base, cut or padded with zeros to
+ * len bytes, and overwritten with the extents. */
+struct chunk_edit {
+	const uint8_t *base; /* its hash */
+	uint32_t len;
+	struct tally_bytes extents;
+};
+
+/* Append one extent. data is not empty. */
+void chunk_patch_put_extent(
+    size_t offset, struct tally_bytes data, struct tally_buf *out);
 /* Append the extents in which data differs from base. Returns false, and
  * appends nothing, if they would take more than max bytes. */
 bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
@@ -28,10 +40,16 @@ int chunk_patch_apply(
     struct tally_bytes extents, uint8_t *chunk) TALLY_MUST_CHECK;
 /* Report whether the extents are well formed, and end within len bytes. */
 bool chunk_patch_is_valid(struct tally_bytes extents, size_t len);
+/* Return the lowest offset of valid extents, or BLOB_CHUNK if there are none.
+ */
+size_t chunk_patch_start(struct tally_bytes extents);
 /* Add extents to a chain in memory, which is then applied in reverse order. */
 void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain);
 int chunk_patch_apply_chain(
     struct tally_bytes chain, uint8_t *chunk) TALLY_MUST_CHECK;
+
+/* Report whether e yields 1 to BLOB_CHUNK bytes, which contain its extents. */
+bool chunk_edit_is_valid(const struct chunk_edit *e);
 
 /* An item of cmd_set.patches. */
 struct chunk_patch {

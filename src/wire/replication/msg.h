@@ -32,16 +32,17 @@ enum msg_type {
 	MSG_SNAPSHOT_CLOSE = 9, /* msg_range (handle only) -> nothing */
 	MSG_BLOB_PUT = 10,      /* msg_chunks (one, with data) -> nothing */
 	MSG_BLOB_GET = 11,      /* msg_chunks (one) -> its data */
-	MSG_BLOB_HAVE = 12, /* msg_chunks -> u32 index of each missing one */
-	MSG_COMPACT = 13,   /* nothing -> u64 bytes before, u64 bytes after */
-	MSG_BACKUP = 14,    /* see backup/remote.h */
-	MSG_SECRET = 20,    /* see daemon/conf/keyring.h: state -> stamp */
-	MSG_BLOB_IDLE = 21, /* u64 revision -> nothing, or TALLY_EBUSY */
-	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
-	MSG_INVITE = 33,    /* msg_joined -> nothing */
-	MSG_LINEAGE = 34,   /* msg_lineage -> msg_lineage */
-	MSG_DASHBOARD = 35, /* see daemon/status/relay.h */
-	MSG_TREND = 36,     /* likewise */
+	MSG_BLOB_HAVE = 12,  /* msg_chunks -> u32 index of each missing one */
+	MSG_COMPACT = 13,    /* nothing -> u64 bytes before, u64 bytes after */
+	MSG_BACKUP = 14,     /* see backup/remote.h */
+	MSG_SECRET = 20,     /* see daemon/conf/keyring.h: state -> stamp */
+	MSG_BLOB_IDLE = 21,  /* u64 revision -> nothing, or TALLY_EBUSY */
+	MSG_BLOB_PATCH = 22, /* msg_chunks (result, base; patch) -> nothing */
+	MSG_DISCOVER = 32,   /* nothing -> msg_discover */
+	MSG_INVITE = 33,     /* msg_joined -> nothing */
+	MSG_LINEAGE = 34,    /* msg_lineage -> msg_lineage */
+	MSG_DASHBOARD = 35,  /* see daemon/status/relay.h */
+	MSG_TREND = 36,      /* likewise */
 };
 
 enum {

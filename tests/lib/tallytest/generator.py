@@ -322,6 +322,7 @@ class Generator:
         composed = self.look_up({
             "cursor": self.cursor, "load.body": self.records, "apply.body": self.records,
             "blob_commit.body": lambda: self.random.choice((self.hashes(), "x")),  # is_inline
+            "blob_patch.body": lambda: self.random.choice(("", "\0\0\0\0\1\0\0\0x", "x")),
             "blob_retain.body": self.hashes, "have": self.hashes,
             "revisions": lambda: self.numbers("-", "revision", "revision"),
             "X-Tally-Fence": lambda: self.numbers(":", "session", "ino", "fence"),

@@ -86,12 +86,12 @@ START_TEST(ranges_are_sorted_and_merged)
 	edits_write(&e, 0, 5, false);
 	edits_write(&e, 10, 5, false);
 	edits_write(&e, 40, 5, false);
-	ck_assert_uint_eq(e.count, 4);
+	ck_assert_uint_eq(e.written.count, 4);
 	edits_write(&e, 5, 15, false);
-	ck_assert_uint_eq(e.count, 2);
-	ck_assert_uint_eq(e.ranges[0].start, 0);
-	ck_assert_uint_eq(e.ranges[0].end, 25);
-	ck_assert_uint_eq(e.ranges[1].start, 40);
+	ck_assert_uint_eq(e.written.count, 2);
+	ck_assert_uint_eq(e.written.items[0].start, 0);
+	ck_assert_uint_eq(e.written.items[0].end, 25);
+	ck_assert_uint_eq(e.written.items[1].start, 40);
 	edits_reset(&e);
 }
 END_TEST

@@ -25,7 +25,7 @@ static const struct row cli_indirect[] = {
     {"fs_unlink|blob_delete|cache_delete", "delete"},
     {"lock_acquire|lock_renew|lock_release|lock_wait", "lock"},
     {"lock_show", "lock list"},
-    {"blob_set|blob_chunk_set|blob_retain|blob_commit|cache_set", "set"},
+    {"blob_set|blob_chunk_set|blob_patch|blob_retain|blob_commit|cache_set", "set"},
     {"blob_get|blob_chunk_get|blob_download|cache_get", "get"},
     {"cache_setnx", "setnx"},
     {"cache_cas", "cas"},
@@ -66,7 +66,7 @@ static const struct row mount_indirect[] = {
     {"watch", "watch/*"},
     {"watch_progress", "keys"},
     {"blob_get|blob_download|blob_set|blob_delete|blob_iterate|blob_chunk_get|"
-        "blob_chunk_set|blob_retain|blob_commit", "blobs"},
+        "blob_chunk_set|blob_patch|blob_retain|blob_commit", "blobs"},
     {"cache_get|cache_set|cache_delete|cache_iterate", "cache"},
     {"publish|events|topic_delete|subscribe|fs_topic", "events/*"},
     {"backup_list|backup_delete", "backups/*"},

@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The state of a blob's inode. Except for blob_of(), the functions require the
+ * inode's I/O lock.
+ */
+#ifndef TALLY_FS_BLOB_BLOB_PRIV_H
+#define TALLY_FS_BLOB_BLOB_PRIV_H
+
+#include "fs/blob/edits.h"
+#include "fs/blob/pages.h"
+
+/* What a request for the chunk list also verifies. */
+enum verify { VERIFY_NOTHING, VERIFY_QUORUM };
+
+/* inode.data, from the first open or truncation. */
+struct blob {
+	/* Changed with both the I/O lock and inode.lock held. */
+	struct shared_buf *base; /* the chunk list that reads and edits use */
+	bool is_dirty;
+	uint64_t size; /* of the pending upload, if is_dirty */
+	int64_t mtime_ns;
+	uint64_t generation;      /* incremented when the content changes */
+	uint64_t locked_revision; /* of the last lock on this file */
+	uint64_t grants;          /* fs->grants when base was loaded */
+
+	struct pages pages;
+	_Atomic uint64_t paged_generation; /* content of the page cache */
+	_Atomic bool must_load;            /* a lock was taken on this file */
+
+	/* Protected by the I/O lock. */
+	struct pending *pending; /* equals base unless is_dirty; may be NULL */
+	struct edits edits;
+	uint64_t opened_generation; /* at the last load_named() */
+	tally_msec created_ms;      /* with O_EXCL; 0 after the first check */
+	bool is_checked;     /* a quorum was seen since the last commit ... */
+	uint64_t size_max;   /* ... and the quota allowed this size */
+	bool is_unavailable; /* ... but the bucket was unreachable */
+	bool has_failed;
+	bool is_owed;     /* the edits were made before any removal was known */
+	bool is_in_doubt; /* an attempt to commit them may have succeeded */
+	bool is_replacement;           /* the edits began with O_TRUNC */
+	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
+	tally_msec sent_ms;            /* its first attempt */
+};
+
+/* --- blob.c */
+
+/* Return the state of n, creating it if necessary. */
+struct blob *blob_of(struct inode *n);
+/* Get a reference to the current chunk list. TALLY_ESTALE if n is removed. */
+int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
+    enum verify verify, struct shared_buf **out) TALLY_MUST_CHECK;
+/* Make new the base, taking over the reference to it. */
+void blob_set_base(
+    struct inode *n, struct shared_buf *new, bool has_new_content);
+/* Likewise with a copy of list. Fails with TALLY_ENOMEM. */
+int blob_set_base_to_list(struct inode *n, const struct blob_list *list,
+    const struct tally_attr *attr);
+/* Record that the pending upload has changed, or that it equals the base. */
+void blob_set_dirty(struct inode *n, bool is_dirty);
+
+/* --- commit.c */
+
+/* Read the chunk list, which entitles a restricted client to its chunks. A node
+ * forgets that when it restarts, and other nodes learn it only later
+ * (daemon/handlers/blob/chunk_grant.h). */
+int blob_renew_grants(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Apply the edits to the newest version, which becomes the base. */
+int commit_rebase(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Recover from an error for which pending_lacks_base() holds: renew the grants,
+ * and leave a base that another client has replaced. */
+int commit_renew_base(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Commit the edits. Fails with TALLY_EBUSY if the conflicts do not end. */
+int commit_pending(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Stores the pending upload of a blob exactly once. A commit expects the
+ * revision of its base; after a conflict, the edits are applied to the newer
+ * version. */
+#include <config.h>
+
+#include "fs/blob/blob_priv.h"
+
+#include <sys/param.h>
+#include <unistd.h>
+
+#include "fs/blob/chunk_list.h"
+#include "fs/blob/incomplete.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/writeback.h"
+#include "fs/kv/entry.h"
+
+enum {
+	CONFLICTS_MS = 60000,   /* how long a commit competes with others */
+	BACKOFF_STEP_US = 1000, /* random delay per conflict so far ... */
+	BACKOFF_STEPS = 20,     /* ... up to this many */
+};
+
+int commit_rebase(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	struct shared_buf *new;
+	int err = blob_fetch_list(fs, c, n, VERIFY_QUORUM, &new);
+
+	if (err)
+		return err;
+	if (!chunk_list_eq(b->base, new)) {
+		struct blob_list list = chunk_list_of(new);
+		struct pending *d = pending_new(fs->remote, &list);
+
+		err = edits_rebase(&b->edits, c, b->pending, d);
+		if (err) {
+			pending_free(d);
+			shared_buf_unref(new);
+			return err;
+		}
+		pending_free(b->pending);
+		b->pending = d;
+		blob_set_dirty(n, true);
+	}
+	blob_set_base(n, new, false);
+	return 0;
+}
+
+int blob_renew_grants(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct shared_buf *list = NULL;
+	int err = entry_read(fs, c, n, NULL, false, &list);
+
+	shared_buf_unref(list);
+	return err;
+}
+
+int commit_renew_base(struct fs *fs, struct caller *c, struct inode *n)
+{
+	int err = blob_renew_grants(fs, c, n);
+
+	/* After an unknown outcome, the newest version may contain the edits.
+	 */
+	return err || blob_of(n)->commit_id[0] ? err : commit_rebase(fs, c, n);
+}
+
+static int upload(
+    struct fs *fs, struct caller *c, struct inode *n, struct blob_list *out)
+{
+	struct blob *b = blob_of(n);
+	int err = pending_upload(b->pending, c, out);
+
+	if (!pending_lacks_base(err))
+		return err;
+	err = commit_renew_base(fs, c, n);
+	return err ? err : pending_upload(b->pending, c, out);
+}
+
+static int send_commit(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *at, struct remote_commit *m, struct tally_attr *out)
+{
+	int err = remote_commit(fs->remote, c, at, m, out);
+
+	/* A failover has led to a node of 0.11.0. Both forms yield the same
+	 * command, so the idempotency key stays valid. */
+	if (err == TALLY_EINVAL && m->content.len) {
+		m->content.len = 0;
+		err = pending_upload(blob_of(n)->pending, c, &m->list);
+		if (!err)
+			err = remote_commit(fs->remote, c, at, m, out);
+	}
+	if (err == TALLY_EACCES && !blob_renew_grants(fs, c, n))
+		err = remote_commit(fs->remote, c, at, m, out);
+	return err;
+}
+
+static bool is_stored_empty(const struct blob *b)
+{
+	return b->base && !b->base->attr.size;
+}
+
+static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	bool replaces = b->edits.truncates && !b->edits.truncated_size;
+	struct remote_commit m = {
+	    .in_place = !b->is_replacement, .id = b->commit_id};
+	struct tally_attr attr;
+	struct remote_at at = {0};
+	int err = 0;
+
+	/* The first content of a small file needs only one round trip. */
+	if (!is_stored_empty(b) || !pending_inline(b->pending, &m))
+		err = upload(fs, c, n, &m.list);
+	m.revision = replaces ? 0 : b->base->attr.revision;
+	if (!err && b->is_in_doubt && remote_patience_ms(fs->remote))
+		err = writeback_check_repeatable(fs, c, n, b->sent_ms);
+	if (!err)
+		err = entry_address(fs, n, NULL, &at);
+	if (err)
+		return err;
+	if (!b->is_in_doubt)
+		b->sent_ms = tally_clock_mono_ms();
+	if (!b->commit_id[0])
+		remote_new_id(fs->remote, b->commit_id);
+	attr_cache_set_replacing(n, b->is_replacement);
+	err = send_commit(fs, c, n, &at, &m, &attr);
+	if (!err) {
+		entry_changed(fs, c, n, &attr);
+		err = blob_set_base_to_list(n, &m.list, &attr);
+		incomplete_update(fs->incomplete, n->ino, b->base);
+	}
+	attr_cache_set_replacing(n, false);
+	b->is_in_doubt |= err == TALLY_EUNKNOWN || err == TALLY_EINTR;
+	/* Until the outcome is known, a retry needs the same idempotency key,
+	 * or it could append the same bytes again. */
+	if (!remote_leaves_outcome_open(err))
+		b->commit_id[0] = '\0';
+	b->is_in_doubt &= b->commit_id[0] != '\0';
+	return entry_check(fs, c, n, &at, err);
+}
+
+int commit_pending(struct fs *fs, struct caller *c, struct inode *n)
+{
+	tally_msec until = tally_clock_mono_ms() + CONFLICTS_MS +
+			   remote_patience_ms(fs->remote);
+	int err = try_commit(fs, c, n);
+
+	for (unsigned conflicts = 0; err == TALLY_EPRECOND; conflicts++) {
+		if (tally_clock_mono_ms() > until)
+			return tally_fail(&c->msg, TALLY_EBUSY,
+			    "other clients change this blob too often; take a "
+			    "lock");
+		if (conflicts)
+			(void)usleep(
+			    (useconds_t)(tally_clock_mono_ns() %
+					 (MIN(conflicts,
+					      (unsigned)BACKOFF_STEPS) *
+					     BACKOFF_STEP_US)));
+		err = commit_rebase(fs, c, n);
+		if (!err)
+			err = try_commit(fs, c, n);
+	}
+	return err;
+}

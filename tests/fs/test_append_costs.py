@@ -1,0 +1,134 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A small write to a large blob transfers little, both to the cluster and within it. The mount
+sends a patch, so the write must also survive the loss of the chunk that it is based on."""
+import contextlib
+import hashlib
+import os
+import re
+
+import pytest
+
+from tallytest import run, wait_for
+from tallytest.files import APPEND, assert_same, get, opened, put
+from tallytest.mount import Mount, start_proxy, start_remote, tls_cluster
+
+BUDGET = 128 << 10
+CHUNK = 4 << 20
+LOG = 2_000_000
+
+
+@pytest.fixture(scope="module")
+def cluster(module_sandbox):
+    return tls_cluster(module_sandbox).start()
+
+
+@pytest.fixture(scope="module")
+def hosts(module_sandbox, cluster):
+    """Mounts of n2 and n3, whose API keys have a prefix."""
+    cluster[1].api.expect(200, "POST", "fs/mkdir?space=blobs&path=app")
+    return [start_remote(module_sandbox, cluster, f"host{n}", node=cluster[n], prefix="app/")
+            for n in (2, 3)]
+
+
+def last_chunk(node, data):
+    digest = hashlib.blake2b(data[(len(data) - 1) // CHUNK * CHUNK:], digest_size=32).hexdigest()
+    return node.data / "blobs" / digest[:2] / digest[2:]
+
+
+def wait_for_replicas(cluster, data):
+    wait_for(lambda: all(last_chunk(node, data).exists() for node in cluster))
+
+
+def create(cluster, hosts, size=LOG):
+    """Return the content of a new blob, and its path on each host."""
+    data = os.urandom(size)
+    paths = [host.path / "blobs/app" / data[:8].hex() for host in hosts]
+    put(paths[0], data)
+    wait_for_replicas(cluster, data)
+    wait_for(paths[1].exists)
+    return data, *paths
+
+
+@contextlib.contextmanager
+def within_budget(cluster):
+    """Limit the bytes in both directions, those of the clients and of the peers together."""
+    def transferred():
+        addresses = [text for node in cluster for text in (node.peer, node.url())]
+        ports = " or ".join(f"sport = :{text.split(':')[-1]}" for text in addresses)
+        return {line.split()[4]: sum(map(int, re.findall(r"bytes_(?:acked|received):(\d+)", line)))
+                for line in run("ss", "-HOtin", ports).out.splitlines()}
+
+    before = transferred()
+    yield
+    assert 0 < sum(n - before.get(peer, 0) for peer, n in transferred().items()) <= BUDGET
+
+
+@pytest.mark.parametrize("size, command", [
+    (LOG, 'echo line >>"$0"'),
+    (CHUNK - 2, 'echo line >>"$0"'),
+    (CHUNK + LOG, 'echo line | tee -a "$0"'),
+    (LOG, '{ flock 3; echo line >&3; } 3>>"$0"'),
+    (LOG, 'echo ab | dd of="$0" bs=1 oflag=append,sync conv=notrunc'),
+    (CHUNK + LOG, f'echo line | dd of="$0" bs=1 seek={CHUNK - 2} conv=notrunc'),
+    (LOG, f'echo line | dd of="$0" bs=1 seek={LOG + 500_000} conv=notrunc'),
+], ids=["echo", "boundary", "tee", "flock", "sync", "overwrite", "hole"])
+def test_bytes_of_a_small_write(sandbox, cluster, hosts, size, command):
+    data, here, there = create(cluster, hosts, size)
+    model = sandbox.write("model", data)
+    for path in there, here:
+        run("sh", "-ec", command, model)
+        with within_budget(cluster):
+            run("sh", "-ec", command, path)
+            wait_for_replicas(cluster, get(model))
+    assert_same(get(there), get(model))
+
+
+@pytest.mark.parametrize("size", [LOG, CHUNK - 2])
+def test_bytes_of_conflicting_appends(cluster, hosts, size):
+    data, here, there = create(cluster, hosts, size)
+    with within_budget(cluster), opened(here, APPEND) as fd:
+        os.write(fd, b"second\n")
+        put(there, b"first\n", APPEND)
+        wait_for_replicas(cluster, data + b"first\n")
+    assert_same(get(there), data + b"first\nsecond\n")
+
+
+@pytest.mark.parametrize("spoil", [os.unlink, lambda path: put(path, b"rot" * 9, os.O_WRONLY)],
+                         ids=["missing", "corrupt"])
+@pytest.mark.parametrize("numbers", [[2], [1, 3]], ids=["own node", "its peers"])
+def test_append_to_a_bad_replica(cluster, hosts, spoil, numbers):
+    data, here, there = create(cluster, hosts, 100_000)
+    for n in numbers:
+        spoil(last_chunk(cluster[n], data))
+    put(here, b"line\n", APPEND)
+    assert_same(get(there), data + b"line\n")
+
+
+def test_append_when_no_node_has_the_replaced_base(cluster, hosts):
+    data, here, there = create(cluster, hosts, 1000)
+    with opened(here, APPEND) as fd:
+        os.write(fd, b"line\n")
+        put(there, other := os.urandom(1000), os.O_WRONLY)
+        for node in cluster:
+            last_chunk(node, data).unlink()
+    assert_same(get(there), other + b"line\n")
+
+
+def test_append_through_a_node_without_patches(sandbox, node):
+    proxy = start_proxy(sandbox, node, PROXY_REPLACE="blob/patch blob/other")
+    path = Mount(sandbox, node, "mount", source=proxy).start().path / "blobs/log"
+    for line in b"first\n", b"second\n":
+        put(path, line, APPEND)
+    assert get(path) == b"first\nsecond\n"
+
+
+def test_append_across_a_failover(cluster, hosts):
+    """The next node has not granted the base, which the blob no longer has."""
+    data, here, there = create(cluster, hosts, 1000)
+    cluster[1].api.expect(200, "POST", f"blob/set?key=app/{here.name}", data + b"0")
+    with opened(here, APPEND) as fd:
+        os.write(fd, b"line\n")
+        cluster[1].api.expect(200, "POST", f"blob/set?key=app/{here.name}", data + b"1")
+        cluster[2].kill()
+    assert_same(get(there), data + b"1line\n")
+    cluster[2].start()
