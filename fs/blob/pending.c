@@ -305,6 +305,23 @@ static int start_upload(struct pending *d, struct caller *c, struct buffer *b)
 
 /* --- buffers */
 
+/* Have a node verify the last chunk before a write extends it. A shell ignores
+ * the errors of close(2), so it would not notice that the patch has failed. */
+static int verify_base(struct pending *d, struct caller *c, struct buffer *b)
+{
+	uint32_t start = (uint32_t)b->base_len, len = 0;
+	struct tally_buf base = {0};
+	int err = remote_chunk_get_range(
+	    d->remote, c, hash_of(d, b->index), &start, &len, &base);
+
+	if (!err && start == 0 && base.len >= b->base_len) { /* from 0.12.0 */
+		merge(b, 0, tally_bytes(base.p, b->base_len));
+		b->is_partial = false;
+	}
+	tally_buf_fini(&base);
+	return err;
+}
+
 /* Assign b to a chunk. With is_new, its present content is not needed. */
 static int assign(struct pending *d, struct caller *c, struct buffer *b,
     uint64_t index, bool is_new)
@@ -323,7 +340,7 @@ static int assign(struct pending *d, struct caller *c, struct buffer *b,
 	b->index = index;
 	b->is_partial = !is_new;
 	b->filled = b->base_len = is_new ? 0 : blob_chunk_len(d->size, index);
-	return 0;
+	return b->base_len % BLOB_CHUNK ? verify_base(d, c, b) : 0;
 }
 
 static struct buffer *find(struct pending *d, uint64_t index)

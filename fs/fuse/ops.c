@@ -117,7 +117,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.signalled = on_is_signalled,
 		.arg = req}};
 	remote_make_patient(o->fs->remote, &o->c);
-	o->corrections = inode_corrections(o->fs->inodes);
+	o->c.corrections = inode_corrections(o->fs->inodes);
 	invalidator_check_history(o->fs);
 }
 

@@ -57,7 +57,7 @@ static bool is_misnamed(const struct ops_call *o)
 		if (inode_is_misnamed(t, o->inodes[i]))
 			return true;
 		/* Another request has noticed it first. */
-		if (inode_was_corrected(t, o->inodes[i], o->corrections))
+		if (inode_was_corrected(t, o->inodes[i], o->c.corrections))
 			return true;
 	}
 	return false;

@@ -14,7 +14,6 @@ struct ops_call {
 	struct fs *fs;
 	struct caller c;
 	struct inode *inodes[2]; /* referenced by ops_inode() */
-	uint64_t corrections;    /* inode_corrections() at the start */
 	char *groups;
 	unsigned open_rights; /* R_OK, W_OK and X_OK, as an open needs them */
 	bool is_change;       /* of attributes, which returns no data */

@@ -284,7 +284,7 @@ static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
 }
 
 /* Return true if the kernel may have found n by a cached path that it has lost.
- * Of a detached inode, ops_run() has refused such a request already. */
+ * has_lost_path() covers a detached inode. */
 static bool has_unverified_path(
     struct fs *fs, const struct caller *c, const struct inode *n)
 {
@@ -293,6 +293,17 @@ static bool has_unverified_path(
 	if (n->row || n->is_pending || !inode_is_addressable(n->ino))
 		return false;
 	return n->lookup == LOOKUP_CACHED && !inode_is_detached(fs->inodes, n);
+}
+
+/* Return true if n has lost the caller's path since ops_run() checked it. The
+ * daemon cannot verify that path, so call this after choosing an address. */
+static bool has_lost_path(
+    struct fs *fs, const struct caller *c, struct inode *n)
+{
+	if (!c->by_path || c->by_number || entry_has_batch(n))
+		return false;
+	return inode_is_misnamed(fs->inodes, n) ||
+	       inode_was_corrected(fs->inodes, n, c->corrections);
 }
 
 /* Address n for a change of attributes, so that the daemon verifies its path.
@@ -315,6 +326,8 @@ static int send_changes(struct fs *fs, struct caller *c, struct inode *n,
 	struct remote_at at;
 	int err = address_change(fs, c, n, &at);
 
+	if (!err && has_lost_path(fs, c, n))
+		return TALLY_ESTALE;
 	if (!err)
 		err = remote_setattr(fs->remote, c, &at, s, out);
 	if (!err) {
@@ -499,6 +512,8 @@ int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,
 	err = entry_check_binding(c, n);
 	if (!err && (s->set & REMOTE_SET_SIZE) && has_unverified_path(fs, c, n))
 		err = verify_name(fs, c, n);
+	if (!err && has_lost_path(fs, c, n))
+		err = TALLY_ESTALE;
 	if (!err && (s->set & REMOTE_SET_SIZE))
 		err = n->ops->truncate ? n->ops->truncate(fs, c, n, s->size)
 				       : TALLY_EINVAL;
@@ -925,7 +940,7 @@ static int store_xattr(struct fs *fs, struct caller *c, struct inode *n,
 
 	if (!err)
 		err = address_change(fs, c, n, &at);
-	if (!err && entry_check_binding(c, n))
+	if (!err && (has_lost_path(fs, c, n) || entry_check_binding(c, n)))
 		return TALLY_ESTALE;
 	if (!err)
 		err = remote_setxattr(fs->remote, c, &at, x);

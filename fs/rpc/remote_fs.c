@@ -537,7 +537,7 @@ static int get_chunk(struct remote *r, struct caller *c,
 	err = chunk_error(call_run(r, c, &k));
 	*out = k.response.body;
 	tally_buf_init(&k.response.body, 0);
-	if (!err && (out->len == 0 || out->len > BLOB_CHUNK))
+	if (!err && ((out->len == 0 && start == 0) || out->len > BLOB_CHUNK))
 		err = fail_malformed(c);
 	return call_fini(&k, err);
 }

@@ -66,8 +66,9 @@ struct caller {
 	bool only_looks;  /* do not wait for an unreachable daemon */
 	bool by_number;   /* do not verify the path; see fuse/ops_path.c */
 	bool by_path;     /* the kernel would repeat the call after ESTALE */
-	bool has_attr;    /* the inode's attributes were just received */
-	bool fills_pages; /* a read for the kernel's page cache */
+	uint64_t corrections; /* inode_corrections() at the start */
+	bool has_attr;        /* the inode's attributes were just received */
+	bool fills_pages;     /* a read for the kernel's page cache */
 	const struct handle *handle; /* that a GETATTR names, or NULL */
 	unsigned view; /* of the inode that the request names (core/inode.h) */
 	unsigned rebinds; /* of the inode, when the call was authorized */

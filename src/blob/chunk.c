@@ -698,14 +698,15 @@ int chunk_get_range(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 	struct chunk_sums s;
 	int err;
 
-	if (chunk_find_sums(c, hash, &s) && chunk_is_part(range, s.len) &&
+	if (chunk_find_sums(c, hash, &s) && range.start < s.len &&
+	    chunk_is_part(range, s.len) &&
 	    chunk_read_blocks(c, &s, range, buf)) {
 		*out_len = s.len;
 		return 0;
 	}
 	/* This also finds out why the blocks could not be read. */
 	err = chunk_get_fast(c, hash, buf, out_len);
-	if (!err && chunk_is_part(range, *out_len))
+	if (!err && range.start < *out_len && chunk_is_part(range, *out_len))
 		chunk_save_sums(c, hash, buf, *out_len);
 	return err;
 }

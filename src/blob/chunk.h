@@ -70,7 +70,8 @@ static inline bool chunk_is_part(struct chunk_range range, uint32_t len)
 
 /* Like chunk_get_fast, but only that range of buf need be filled. *out_len is
  * still the length of the chunk. The first call verifies all of it; later ones
- * read only the blocks that they need, and verify those. */
+ * read only the blocks that they need, and verify those. A range beyond the end
+ * always verifies all of it. */
 int chunk_get_range(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct chunk_range range, uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Start reading a chunk into the page cache. Returns false if it is missing. */

@@ -15,6 +15,7 @@ from tallytest.mount import Mount, start_proxy, start_remote, tls_cluster
 BUDGET = 128 << 10
 CHUNK = 4 << 20
 LOG = 2_000_000
+SPOILS = {"missing": os.unlink, "corrupt": lambda path: put(path, b"rot" * 9, os.O_WRONLY)}
 
 
 @pytest.fixture(scope="module")
@@ -93,8 +94,7 @@ def test_bytes_of_conflicting_appends(cluster, hosts, size):
     assert_same(get(there), data + b"first\nsecond\n")
 
 
-@pytest.mark.parametrize("spoil", [os.unlink, lambda path: put(path, b"rot" * 9, os.O_WRONLY)],
-                         ids=["missing", "corrupt"])
+@pytest.mark.parametrize("spoil", SPOILS.values(), ids=SPOILS)
 @pytest.mark.parametrize("numbers", [[2], [1, 3]], ids=["own node", "its peers"])
 def test_append_to_a_bad_replica(cluster, hosts, spoil, numbers):
     data, here, there = create(cluster, hosts, 100_000)
@@ -102,6 +102,17 @@ def test_append_to_a_bad_replica(cluster, hosts, spoil, numbers):
         spoil(last_chunk(cluster[n], data))
     put(here, b"line\n", APPEND)
     assert_same(get(there), data + b"line\n")
+
+
+@pytest.mark.parametrize("spoil", SPOILS.values(), ids=SPOILS)
+def test_a_shell_learns_that_no_replica_is_intact(cluster, hosts, spoil):
+    data, here, _ = create(cluster, hosts)
+    run("tail", "-c", "1", here)  # the node now has the checksums of the blocks
+    for node in cluster:
+        spoil(last_chunk(node, data))
+    run("sh", "-c", 'echo line >>"$0"', here, status=1)
+    run("sh", "-c", 'echo new >"$0"', here)
+    assert get(here) == b"new\n"
 
 
 def test_append_when_no_node_has_the_replaced_base(cluster, hosts):

@@ -30,7 +30,7 @@ def requests(node):
     ("cat keys/app/k", 0),
     ('echo "app/k $((n - 1)) $n" >ctl/cas', 1),
     ("flock keys/app/k true", 2),
-    ("echo $n >>blobs/log", 5),  # two of them at the same time
+    ("echo $n >>blobs/log", 6),  # two of them at the same time
 ], ids=["echo", "cat", "cas", "flock", "append"])
 def test_requests_of_a_command(mount, command, limit):
     def requests_per_run():

@@ -61,7 +61,8 @@ OP(blob_verify,
 
 OP(blob_chunk_get,
     ARG(hash, TEXT, ARG_OPERAND, "the chunk's hash in hexadecimal")
-    ARG(offset, U64, 0, "skip this many bytes")
+    ARG(offset, U64, 0,
+        "skip this many bytes; skipping all of them only verifies the chunk")
     ARG(length, U64, 0, "return at most this many bytes (default or 0: all)"),
     .routes = {V1 "blob/chunk"}, .methods = OP_GET, .role = OP_READONLY,
     .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
