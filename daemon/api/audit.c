@@ -172,12 +172,15 @@ static void record_read(
 
 static bool is_read(const struct request *r)
 {
+	if (!audits_reads(r))
+		return false;
+	/* The hashes of its results reveal the chunk that it starts from. */
+	if (strcmp(r->op->name, "blob_patch") == 0)
+		return true;
 	if (r->op->kind == OP_WRITE || r->op->is_download)
 		return false;
 	/* Chunks are data too, although they count as system requests. */
-	if (r->op->kind == OP_SYSTEM && r->op->space != TALLY_SPACE_BLOBS)
-		return false;
-	return audits_reads(r);
+	return r->op->kind != OP_SYSTEM || r->op->space == TALLY_SPACE_BLOBS;
 }
 
 /* Report whether only the view of the read can tell its path. */

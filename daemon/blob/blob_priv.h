@@ -30,7 +30,8 @@ struct blob {
 	pthread_mutex_t lock;
 	pthread_cond_t replied; /* a peer has replied */
 	unsigned holds;
-	bool is_started; /* the threads are running */
+	unsigned patches; /* that some member has not replied to */
+	bool is_started;  /* the threads are running */
 	pthread_t maintenance, tracker_thread;
 	pthread_mutex_t marking; /* one blob_collect at a time */
 	pthread_mutex_t collecting;

@@ -23,6 +23,7 @@ enum {
 	PEER_POLL_MS = 10,
 	VISIBLE_POLL_NS = 100000, /* at first */
 	CANDIDATE_WAIT_MS = 1000, /* per chunk */
+	PATCHES_MAX = 8,          /* in transit */
 };
 
 struct blob_group;
@@ -42,6 +43,7 @@ struct blob_group {
 	unsigned acks; /* successful replies with an empty body */
 	unsigned n;
 	bool is_small;  /* need not queue behind the chunks in transit */
+	bool is_patch;  /* counts in blob.patches */
 	uint64_t index; /* result of a ReadIndex request */
 	struct tally_buf whole; /* the MSG_BLOB_PUT for a MSG_BLOB_PATCH */
 	struct blob_call calls[MSG_MEMBERS_MAX];
@@ -64,6 +66,7 @@ static void group_unref(struct blob_group *g)
 	for (unsigned i = 0; i < g->n; i++)
 		tally_buf_fini(&g->calls[i].reply);
 	tally_buf_fini(&g->whole);
+	g->blob->patches -= g->is_patch;
 	free(g);
 }
 
@@ -211,6 +214,19 @@ static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
 	    &(struct msg_chunks){.n = n, .hashes = hashes, .data = data}, out);
 }
 
+/* Return true if g may send a patch. Each holds its whole chunk until the last
+ * member replies, and no send queue limits that while a member is stalled. */
+static bool group_reserve_patch(struct blob_group *g)
+{
+	struct blob *b = g->blob;
+
+	pthread_mutex_lock(&b->lock);
+	g->is_patch = b->patches < PATCHES_MAX;
+	b->patches += g->is_patch;
+	pthread_mutex_unlock(&b->lock);
+	return g->is_patch;
+}
+
 /* Send the voters the edit that yields the chunk in g->whole. */
 static void send_patch(struct blob_group *g, const struct blob_voters *v,
     const struct chunk_edit *e, const uint8_t hash[BLOB_HASH_LEN])
@@ -254,6 +270,8 @@ static int replicate(struct blob *b, struct tally_bytes data,
 	if (err)
 		return err;
 	g = group_new(b);
+	if (edit && !group_reserve_patch(g))
+		edit = NULL;
 	candidates = group_new(b);
 	peer_voters(b, &v);
 	if (b->opts.cluster && (v.n || v.has_standby)) {

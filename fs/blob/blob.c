@@ -330,7 +330,9 @@ static void keep_removed(
 	if (b->is_owed && !removals_contain(fs->removals, n->ino))
 		report_removal(fs, c, n);
 	b->is_owed = false;
-	if (c->is_job && b->size > BLOB_CHUNK)
+	/* Only a single chunk without a base is sure to be in memory. */
+	if (c->is_job &&
+	    (b->size > BLOB_CHUNK || (b->base && b->base->attr.size)))
 		retain_chunks(fs, c, b);
 	b->has_failed = false;
 	entry_discard_batch(fs, n);
@@ -432,7 +434,7 @@ static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 	struct space_query q = {
 	    .transfer = {.remote = fs->remote, .request = query_space},
 	    .fs = fs,
-	    .space.left = UINT64_MAX};
+	    .space = {.left = UINT64_MAX, .chunk_max = BLOB_CHUNK}};
 	struct tally_attr attr;
 	const bool is_new = is_recent(b->created_ms) &&
 			    attr_cache_get(fs, n, &attr) &&
@@ -451,6 +453,7 @@ static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 	}
 	b->created_ms = 0;
 	b->is_unavailable = is_known && q.space.is_unavailable;
+	b->chunk_max = is_known ? q.space.chunk_max : BLOB_CHUNK;
 	b->size_max = is_known && q.space.left < BLOB_SIZE_MAX
 			  ? chunk_list_of(b->base).size + q.space.left
 			  : UINT64_MAX;
@@ -488,6 +491,16 @@ static bool has_only_truncation(const struct blob *b)
 	       !b->edits.min_size;
 }
 
+/* Return true if the chunk that a write changes first would be refused. */
+static bool exceeds_chunk_max(
+    const struct blob *b, uint64_t offset, uint64_t end)
+{
+	const uint64_t size = MAX(end, pending_size(b->pending));
+
+	return offset < end &&
+	       blob_chunk_len(size, offset / BLOB_CHUNK) > b->chunk_max;
+}
+
 static int write_pending(
     struct fs *fs, struct caller *c, struct inode *n, struct file_write *w)
 {
@@ -502,7 +515,8 @@ static int write_pending(
 		return tally_fail(&c->msg, TALLY_ETOOBIG,
 		    "a blob is limited to %" PRIu64 " bytes (max_blob_size)",
 		    remote_max_blob(fs->remote));
-	if (end > old_size && end > b->size_max && b->is_dirty)
+	if (b->is_dirty && ((end > old_size && end > b->size_max) ||
+			       exceeds_chunk_max(b, offset, end)))
 		err = check_store(fs, c, n); /* there may be space by now */
 	if (!err && b->is_unavailable)
 		err = tally_fail(&c->msg, TALLY_ENOQUORUM,
@@ -513,6 +527,11 @@ static int write_pending(
 		    "the tenant's quota limits this blob to %" PRIu64
 		    " bytes; see limits.json",
 		    b->size_max);
+	if (!err && !n->is_removed && exceeds_chunk_max(b, offset, end))
+		err = tally_fail(&c->msg, TALLY_EQUOTA,
+		    "the tenant has changed too many blobs for its quota; try "
+		    "again when blobs.grace has passed, or raise "
+		    "bytes_on_disk");
 	if (!err)
 		err = pending_write(b->pending, c, offset, w->bytes, &w->done);
 	if (err) /* the next write checks again */
@@ -786,8 +805,9 @@ static int blob_getattr(
 	may_cache = fs->cache[n->space] && !count_writers(n) &&
 		    !n->is_superseded && !n->rebinds;
 	entry_stat(fs, n, &attr, may_cache, out);
-	if (may_cache && attr.size > FS_IO_BLOCK)
-		out->st.st_blksize = FS_READ_BLOCK;
+	if (attr.size > FS_IO_BLOCK)
+		out->st.st_blksize =
+		    may_cache ? FS_READ_BLOCK : FS_DIRECT_BLOCK;
 	/* Without a feed, each read from the page cache would cost a request.
 	 */
 	if (may_cache &&
@@ -1048,7 +1068,10 @@ static bool needs_list(const struct caller *c, const struct handle *h,
 		return false;
 	if (h->flags & O_CREAT)
 		return !h->inode->is_removed;
-	if (!handle_is_writable(h) || c->only_looks || inode_is_stale(h->inode))
+	/* The request also puts the path of a read into the audit trail. */
+	if ((h->flags & O_ACCMODE) != O_WRONLY)
+		return true;
+	if (c->only_looks || inode_is_stale(h->inode))
 		return true;
 	/* entry_open() has just confirmed a writer's attr with a quorum. */
 	return !b->base || !attr_is_same_version(attr, &b->base->attr);

@@ -34,6 +34,7 @@ struct blob {
 	tally_msec created_ms;      /* with O_EXCL; 0 after the first check */
 	bool is_checked;     /* a quorum was seen since the last commit ... */
 	uint64_t size_max;   /* ... and the quota allowed this size */
+	uint64_t chunk_max;  /* ... and a new chunk of this size */
 	bool is_unavailable; /* ... but the bucket was unreachable */
 	bool has_failed;
 	bool is_owed;     /* the edits were made before any removal was known */

@@ -19,6 +19,7 @@ enum {
 	/* That of a larger file that is read through the page cache. Python,
 	 * for example, reads st_blksize bytes after every seek. */
 	FS_READ_BLOCK = 16 << 10,
+	FS_DIRECT_BLOCK = 64 << 10, /* likewise if each call may be a request */
 	/* How long the kernel may cache attributes that the change feed
 	 * invalidates, and names that never change. */
 	FS_ATTR_MS = 3600000,

@@ -642,6 +642,9 @@ int remote_blob_space(
 	max = json_get_u64(
 	    cJSON_GetObjectItem(json, "max_limits"), "bytes_on_disk");
 	out->left = !max ? UINT64_MAX : max > used ? max - used : 0;
+	out->chunk_max = cJSON_HasObjectItem(json, "max_chunk_bytes")
+			     ? json_get_u64(json, "max_chunk_bytes")
+			     : BLOB_CHUNK;
 	out->is_unavailable = cJSON_HasObjectItem(json, "blobs_error");
 	cJSON_Delete(json);
 	return err;

@@ -221,6 +221,7 @@ int remote_check_writer(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
 struct remote_blob_space {
 	uint64_t
 	    left; /* bytes in the tenant's quota; UINT64_MAX if it has none */
+	uint64_t chunk_max;  /* bytes of the largest new chunk that it admits */
 	bool is_unavailable; /* the node cannot reach blobs.s3 */
 };
 /* Find out whether an upload could succeed now. */

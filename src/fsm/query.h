@@ -191,6 +191,11 @@ int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
 int query_chunk(struct store_txn *t, const struct query_scope *s,
     const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms) TALLY_MUST_CHECK;
 
+/* Get the size of the largest new chunk, up to BLOB_CHUNK, that the limit on
+ * unreferenced chunks admits at now_ms. */
+int query_chunk_max(struct store_txn *t, struct tally_bytes tenant,
+    int64_t now_ms, uint64_t grace_ms, uint64_t *out_bytes) TALLY_MUST_CHECK;
+
 /* Sum a tenant's subscribers over all nodes. s is the scope in which the counts
  * are stored. */
 int query_slots(struct store_txn *t, const struct query_scope *s,

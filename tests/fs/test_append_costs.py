@@ -5,10 +5,11 @@ import contextlib
 import hashlib
 import os
 import re
+from pathlib import Path
 
 import pytest
 
-from tallytest import run, wait_for
+from tallytest import Node, run, wait_for
 from tallytest.files import APPEND, assert_same, get, opened, put
 from tallytest.mount import Mount, start_proxy, start_remote, tls_cluster
 
@@ -131,6 +132,35 @@ def test_append_through_a_node_without_patches(sandbox, node):
     for line in b"first\n", b"second\n":
         put(path, line, APPEND)
     assert get(path) == b"first\nsecond\n"
+
+
+def test_a_shell_learns_that_the_replaced_chunks_exceed_the_quota(sandbox):
+    def appends():
+        return run("sh", "-c", 'echo x >>"$0" && echo ok; true', path).out == "ok\n"
+
+    node = Node(sandbox, config={"blobs": {"grace": 5}}).start()
+    node.tally("limits", f"bytes={CHUNK}")
+    path = Mount(sandbox, node, "mount").start().path / "blobs/log"
+    put(path, data := os.urandom(2 * LOG))
+    lines = next(n for n in range(100) if not appends())
+    wait_for(appends, "the end of the grace period")
+    assert_same(get(path), data + b"x\n" * (lines + 1))
+
+
+def test_a_stalled_voter_does_not_cost_a_chunk_per_append(cluster, hosts):
+    def heap():
+        status = Path(f"/proc/{cluster[2].pid}/status").read_text()
+        return 1024 * int(re.search(r"RssAnon:\s*(\d+)", status)[1])
+
+    appends = 70
+    data, here, _ = create(cluster, hosts, CHUNK - appends)
+    before = heap()
+    with cluster[3].paused():
+        for _ in range(appends):
+            put(here, b"x", APPEND)
+        if os.environ["enable_sanitizers"] == "no":  # they quarantine freed memory
+            assert heap() - before < appends * CHUNK * 0.6
+    assert_same(get(here), data + b"x" * appends)
 
 
 def test_append_across_a_failover(cluster, hosts):

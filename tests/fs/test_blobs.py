@@ -236,13 +236,20 @@ def test_data_of_an_idle_writer_outlives_the_collection_of_chunks(sandbox):
     put(path := f"{mount}/blobs/idle", b"old")
     digest = hashlib.blake2b(b"unwanted", digest_size=32).hexdigest()
     chunk = node.data / "blobs" / digest[:2] / digest[2:]
+    put(f"{path}-removed", b"base")
+    removed = os.open(f"{path}-removed", os.O_RDWR)
     with opened(path, os.O_RDWR) as fd:
         os.write(fd, LARGE)
+        os.write(removed, b"c")
+        node.api.expect(202, "POST", "blob/delete?key=idle-removed")  # a fork would flush
+        fails(errno.EIO, os.fsync, removed)
         node.tally("blob", "put", "unwanted", "-", input=b"unwanted")
         assert chunk.exists()
         node.tally("blob", "delete", "unwanted")
         node.tally("history", "purge", "unwanted", "--yes")
         wait_for(lambda: not chunk.exists(), "the collection")
+        assert os.pread(removed, 9, 0) == b"case"
+    fails(errno.EIO, os.close, removed)
     assert_same(cat(path), LARGE)
     assert_same(mount.stored("blobs", "idle"), LARGE)
 

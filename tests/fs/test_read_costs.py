@@ -70,10 +70,11 @@ def check_scattered_reads(node, read):
 
 
 @pytest.mark.parametrize("how", ["pread", "mmap", "direct", "writable", "written", "replaced",
-                                 "reopened", "http"])
+                                 "reopened", "beside a writer", "buffered", "http"])
 def test_scattered_reads(mount, how):
-    path = store(mount, how, LARGE)
-    flags = {"direct": os.O_DIRECT, "writable": os.O_RDWR, "written": os.O_RDWR}
+    path = store(mount, how.split()[0], LARGE)
+    flags = {"direct": os.O_DIRECT, "writable": os.O_RDWR, "written": os.O_RDWR,
+             "beside a writer": os.O_WRONLY}
 
     def read(offset):
         if how == "http":
@@ -82,8 +83,8 @@ def test_scattered_reads(mount, how):
         if how == "mmap":
             with mmap.mmap(fd, 0, prot=mmap.PROT_READ) as mapping:
                 return mapping[offset:offset + PAGE]
-        if how == "reopened":
-            with path.open("rb") as buffered:
+        if how in ("reopened", "beside a writer", "buffered"):
+            with path.open("r+b" if how == "buffered" else "rb") as buffered:
                 buffered.seek(offset)
                 return buffered.read(PAGE)
         return os.pread(fd, PAGE, offset)

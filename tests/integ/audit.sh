@@ -113,6 +113,9 @@ test_downloads_restores_and_optionally_reads_are_recorded() {
 	expect_audited '.event == "read" and .op == "fs_read" and .path == "y" and .user_id == 1234 and .via_uid == 0'
 	expect_status 1 tally cas y guess new
 	expect_audited '.event == "read" and .op == "cas" and .path == "y"'
+	echo secret | tally blob put patched
+	http "blob/patch?size=1&hash=$(echo secret | b2sum -l 256 | cut -c 1-64)" --data-binary ''
+	expect_audited '.event == "read" and .op == "blob_patch"'
 }
 
 test_a_lock_is_a_change_only_if_it_creates_its_key() {

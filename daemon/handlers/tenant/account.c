@@ -33,7 +33,7 @@ static void put_quotas(struct json_writer *w, const char *name,
 int account_put_usage(struct request *r, struct tally_bytes tenant)
 {
 	struct query_limits limits;
-	uint64_t window_s = 0;
+	uint64_t window_s = 0, chunk_max = 0;
 	int err = query_limits(r->view.txn, tenant, &limits);
 
 	if (!err)
@@ -42,11 +42,18 @@ int account_put_usage(struct request *r, struct tally_bytes tenant)
 	if (!err)
 		err = query_idem_window(
 		    r->view.txn, tenant, tally_clock_real_ns(), &window_s);
+	if (!err)
+		err = query_chunk_max(r->view.txn, tenant,
+		    tally_clock_real_ns() / NS_PER_MS,
+		    (uint64_t)r->host->opts.conf->blobs.grace_s * MS_PER_S,
+		    &chunk_max);
 	if (err)
 		return err;
 	json_u64(&r->json, "idempotency_s", window_s);
 	put_quotas(&r->json, "usage", limits.used, QUOTA_SUBSCRIBERS + 1);
 	put_quotas(&r->json, "max_limits", limits.max, QUOTAS);
+	if (chunk_max < BLOB_CHUNK)
+		json_u64(&r->json, "max_chunk_bytes", chunk_max);
 	if (blob_outage(r->host->parts.blob) == BLOB_BUCKET_FAILING)
 		json_str(&r->json, "blobs_error", BLOB_OUTAGE_TEXT);
 	return r->out.err;

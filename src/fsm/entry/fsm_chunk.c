@@ -326,3 +326,57 @@ int query_chunk(struct store_txn *t, const struct query_scope *s,
 		return err;
 	return is_current(&has, s->now_ms, grace_ms) ? 0 : TALLY_ENOTFOUND;
 }
+
+/* Subtract from *loose what chunks_trim would, until it is at most target. */
+static int subtract_expired(struct store_txn *t, uint32_t tenant,
+    int64_t now_ms, uint64_t grace_ms, uint64_t target, uint64_t *loose)
+{
+	uint8_t low[AGE_KEY_LEN], zeros[BLOB_HASH_LEN] = {0};
+	const struct tally_bytes head = {
+	    age_key(low, tenant, 0, zeros).p, AGE_KEY_HEAD_LEN};
+	struct tally_bytes key;
+	struct store_iter *it;
+	int err = store_iter_open(t, STORE_USAGE, &it);
+
+	if (err)
+		return err;
+	store_iter_limit(it, head);
+	err = store_iter_seek(it, head, &key, NULL);
+	for (unsigned i = 0; !err && i<TRIM_STEP && * loose> target; i++) {
+		struct chunk_record has;
+
+		if (key.len != AGE_KEY_LEN)
+			break;
+		err = chunk_index_get(
+		    t, tenant, key.p + AGE_KEY_HEAD_LEN + 8, &has);
+		if (err || is_current(&has, now_ms, grace_ms))
+			break;
+		*loose -= MIN(*loose, loose_charge(has.len));
+		err = store_iter_next(it, &key, NULL);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int query_chunk_max(struct store_txn *t, struct tally_bytes tenant,
+    int64_t now_ms, uint64_t grace_ms, uint64_t *out_bytes)
+{
+	struct fsm_tenant found = {0};
+	int err = tenant_get(t, tenant, &found);
+	const uint64_t limit = fsm_loose_limit(found.max[QUOTA_BYTES]);
+	uint64_t loose;
+
+	*out_bytes = BLOB_CHUNK;
+	if (err || !limit)
+		return err;
+	err = fsm_counter_get(t, FSM_COUNT_LOOSE, found.id, &loose);
+	if (!err)
+		err = subtract_expired(
+		    t, found.id, now_ms, grace_ms, limit - BLOB_CHUNK, &loose);
+	if (err)
+		return err;
+	*out_bytes = loose + FSM_LOOSE_CHUNK_MIN > limit
+			 ? 0
+			 : MIN(limit - loose, *out_bytes);
+	return 0;
+}
