@@ -152,7 +152,7 @@ test_locks_work_at_once_after_a_rotation() {
 test_a_lock_that_is_taken_after_a_rotation_outlasts_the_old_key() {
 	mount_with_key before
 	# Fill the pool, since a new connection would read the key file anyway.
-	seq 20 | xargs -P 10 -I N flock -n "$mnt/keys/lockN" true
+	seq 20 | xargs -P 10 -I {} flock -n "$mnt/keys/lock{}" true
 	create_key after
 	mv "$work/after.key" "$work/before.key"
 	exec 5<>"$mnt/keys/dot"
@@ -165,7 +165,7 @@ test_a_lock_that_is_taken_after_a_rotation_outlasts_the_old_key() {
 
 test_a_new_key_takes_effect_although_the_old_one_is_valid() {
 	mount_with_key first
-	seq 20 | xargs -P 10 -I N touch "$mnt/keys/fileN"
+	seq 20 | xargs -P 10 -I {} touch "$mnt/keys/file{}"
 	create_key second --read-only
 	mv "$work/second.key" "$work/first.key"
 	sync "$mnt"
