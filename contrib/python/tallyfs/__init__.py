@@ -62,7 +62,7 @@ _RETAIN_S = 30  # between requests to retain the chunks of an unfinished upload
 # The writes that honor Idempotency-Key, and those that may create an entry.
 _DEDUPLICATED = re.compile(
     r"(cache/)?(set|setnx|delete|cas|cad|bump)|txn|/v1/atomic|events|load|apply|revert"
-    r"|(fs|lock|rollout|alias|admin/api)/\w+|blob/(set|delete|chunk|retain|commit)"
+    r"|(fs|lock|rollout|alias|admin/api)/\w+|blob/(set|delete|chunk|patch|retain|commit)"
     r"|admin/limits/set|admin/tenant/create")
 _CREATING = re.compile(r"(cache/)?(set|setnx|bump)|txn|/v1/atomic|events|lock/acquire"
                        r"|fs/(write|mkdir|mknod)|blob/(set|commit)")
