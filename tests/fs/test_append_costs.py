@@ -38,7 +38,9 @@ def last_chunk(node, data):
 
 
 def wait_for_replicas(cluster, data):
-    wait_for(lambda: all(last_chunk(node, data).exists() for node in cluster))
+    for start in range(0, len(data), CHUNK):
+        for node in cluster:
+            wait_for(last_chunk(node, data[start:start + CHUNK]).exists)
 
 
 def create(cluster, hosts, size=LOG):
@@ -52,17 +54,24 @@ def create(cluster, hosts, size=LOG):
 
 
 @contextlib.contextmanager
-def within_budget(cluster):
-    """Limit the bytes in both directions, those of the clients and of the peers together."""
+def limited(addresses, limit):
+    """Limit the bytes in both directions of the connections to these addresses."""
     def transferred():
-        addresses = [text for node in cluster for text in (node.peer, node.url())]
         ports = " or ".join(f"sport = :{text.split(':')[-1]}" for text in addresses)
         return {line.split()[4]: sum(map(int, re.findall(r"bytes_(?:acked|received):(\d+)", line)))
                 for line in run("ss", "-HOtin", ports).out.splitlines()}
 
     before = transferred()
     yield
-    assert 0 < sum(n - before.get(peer, 0) for peer, n in transferred().items()) <= BUDGET
+    assert 0 < sum(n - before.get(peer, 0) for peer, n in transferred().items()) <= limit
+
+
+@contextlib.contextmanager
+def within_budget(cluster, whole_chunks=0):
+    """The peers' other traffic grows with time, so their limit only rules out a whole chunk."""
+    with limited([node.url() for node in cluster], BUDGET):
+        with limited([node.peer for node in cluster], (whole_chunks + 0.5) * LOG):
+            yield
 
 
 @pytest.mark.parametrize("size, command", [
@@ -79,7 +88,8 @@ def test_bytes_of_a_small_write(sandbox, cluster, hosts, size, command):
     model = sandbox.write("model", data)
     for path in there, here:
         run("sh", "-ec", command, model)
-        with within_budget(cluster):
+        # In a series of commits, a voter that has not stored the last gets a whole chunk.
+        with within_budget(cluster, whole_chunks=2 if "sync" in command else 0):
             run("sh", "-ec", command, path)
             wait_for_replicas(cluster, get(model))
     assert_same(get(there), get(model))

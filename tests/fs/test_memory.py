@@ -38,14 +38,16 @@ def record_bytes(mount):
 
 
 def heap_bytes(mount):
-    if os.environ["enable_sanitizers"] != "no":  # they quarantine freed memory
-        return 0
     status = Path(f"/proc/{mount.worker}/status").read_text()
     return 1024 * int(re.search(r"RssAnon:\s*(\d+)", status)[1])
 
 
 def walk(path):
     assert len(run("find", path, "-type", "f", "-printf", ".").out) == NAMES
+
+
+def forget_unused_names(mount):
+    run("mount", "-i", "-o", "remount", mount)
 
 
 def wait_until_pruned(mount):
@@ -61,11 +63,14 @@ def test_memory_returns_once_the_kernel_forgets(sandbox, filled, tree):
     before = heap_bytes(mount)
     walk(top)
     scattered = [os.open(top / name(n), os.O_RDONLY) for n in range(0, NAMES, 1000)]
-    run("mount", "-i", "-o", "remount", mount)  # evicts the unused names
-    wait_for(lambda: heap_bytes(mount) + record_bytes(mount) - before < 600 * NAMES, "a release")
+    if os.environ["enable_sanitizers"] == "no":  # they quarantine freed memory
+        forget_unused_names(mount)
+        wait_for(lambda: heap_bytes(mount) + record_bytes(mount) - before < 600 * NAMES,
+                 "a release")
     # The cache is lost with the worker, so only the open files need records.
     mount.crash_worker()
     assert {os.read(fd, 9) for fd in scattered} == {b"1"}
+    forget_unused_names(mount)
     wait_for(lambda: record_bytes(mount) < 30 * NAMES, "a release after the recovery")
     mount.crash_worker()
     assert {os.pread(fd, 9, 0) for fd in scattered} == {b"1"}

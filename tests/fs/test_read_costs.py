@@ -218,7 +218,10 @@ def test_corrupt_parts_are_never_served(sandbox):
         for nodes in list(cluster), [mount.node_in_use(cluster)]:
             content = os.urandom(size)
             read(store(mount, "verified", content), offset)  # the node now has the checksums
-            path = store(mount, f"corrupt-{offset}-{len(nodes)}", content)
+            # A second upload could reach a slow node later, and repair its replica.
+            path = mount.path / f"blobs/app/corrupt-{offset}-{len(nodes)}"
+            mount.node.api.expect(200, "POST", f"blob/commit?key=app/{path.name}&size={size}",
+                                  hashlib.blake2b(content, digest_size=32).digest())
             corrupt(nodes, content, offset)
             if len(nodes) == 1:
                 assert_same(read(path, offset), content[offset:offset + PAGE])
