@@ -292,7 +292,13 @@ static bool has_unverified_path(
 		return false;
 	if (n->row || n->is_pending || !inode_is_addressable(n->ino))
 		return false;
-	return n->lookup == LOOKUP_CACHED && !inode_is_detached(fs->inodes, n);
+	if (inode_is_detached(fs->inodes, n))
+		return false;
+	/* That lookup verified the last name, but not the directories above it.
+	 * If only the name is lost, ops_run() repeats the call by number. */
+	if (n->lookup == LOOKUP_CONFIRMED)
+		return n->ops->rebind != NULL;
+	return n->lookup == LOOKUP_CACHED;
 }
 
 /* Return true if n has lost the caller's path since ops_run() checked it. The

@@ -256,3 +256,29 @@ def test_a_change_by_path_reaches_what_has_that_path_now(here, there, rotated, c
     there.catch_up()
     assert state(moved) == bystander
     assert state(path) != target
+
+
+# The first change makes the file's name contended. Its lookups then verify only that name.
+@pytest.mark.parametrize("change", CHANGES_BY_PATH)
+def test_a_change_of_a_contended_name_verifies_its_directory(here, there, space, change):
+    def state():
+        status = os.stat(moved := f"{far}.1/{name}")
+        return status.st_mode, status.st_size, status.st_mtime_ns, os.listxattr(moved)
+
+    name = uuid.uuid4().hex
+    near, far = (f"{mount}/{space}/dir-{name}" for mount in (here, there))
+    os.mkdir(far)
+    put(f"{far}/{name}", b"first")
+    here.catch_up()
+    os.stat(f"{near}/{name}")
+    os.rename(f"{far}/{name}", f"{far}/aside")
+    put(f"{far}/{name}", b"second")
+    os.chmod(f"{near}/{name}", 0o640)
+    there.catch_up()
+    os.rename(far, f"{far}.1")
+    os.mkdir(far)
+    put(f"{far}/{name}", b"third")
+    bystander = state()
+    CHANGES_BY_PATH[change](f"{near}/{name}")
+    there.catch_up()
+    assert state() == bystander
