@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The recipes of doc/API.md run together while nodes are killed, frozen and restarted."""
+import inspect
 import re
 import signal
 import sys
@@ -121,3 +122,15 @@ def test_recipes_survive_faults(sandbox):
     numbers, fences = map(list, zip(*rounds()))
     assert numbers == list(range(1, total + 1))
     assert fences == sorted(fences) and fences[0] < fences[-1]
+
+
+def test_every_signature_is_documented():
+    def signature(function):
+        return inspect.Signature([
+            p.replace(annotation=p.empty) for p in inspect.signature(function).parameters.values()
+            if p.name != "self"])
+
+    text = (SOURCE / "doc/API.md").read_text()
+    functions = [("Client", tallyfs.Client), *inspect.getmembers(tallyfs.Client, callable)]
+    calls = [f"{name}{signature(f)}" for name, f in functions if not name.startswith("_")]
+    assert [call for call in calls if f"| `{call}` |" not in text] == []
