@@ -10,7 +10,6 @@ EXTRA_DIST += \
 	%D%/API-REFERENCE.md \
 	%D%/API.md \
 	%D%/APPENDIX.md \
-	%D%/ARCHITECTURE.md \
 	%D%/BENCHMARKS.md \
 	%D%/COMPARISON.md \
 	%D%/CONCEPTS.md \

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * Supervision of running requests; see "Revocation" in doc/dev/ARCHITECTURE.md.
+ * Supervision of running requests; see doc/dev/design/access.md.
  *
  * The state machine announces the log index of each command that may end an
  * authorization (apply_access_index). As long as there is none, supervision

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Reporting the command on which the apply thread fails; see "Failed commands"
- * in doc/dev/ARCHITECTURE.md. Apply thread only, once that has started.
+ * in doc/dev/design/faults.md. Apply thread only, once that has started.
  */
 #ifndef TALLY_DAEMON_APPLY_FAILURE_H
 #define TALLY_DAEMON_APPLY_FAILURE_H

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * A cluster's chunks in an S3 bucket. See "Blobs on object storage" in
- * doc/dev/ARCHITECTURE.md for the protocol and doc/dev/FORMAT.md for the
+ * doc/dev/design/blobs.md for the protocol and doc/dev/FORMAT.md for the
  * objects.
  *
  * Each upload of a chunk creates a *copy*, whose name is never used again. A

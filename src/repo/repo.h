@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * A handle to a backup repository, and the objects in it. See "The backup
- * repository" in doc/dev/ARCHITECTURE.md for the invariants, and "Repository"
+ * repository" in doc/dev/design/backups.md for the invariants, and "Repository"
  * in doc/dev/FORMAT.md for the names and encodings.
  *
  * Throughout src/repo, calls block, and a handle is used by one thread at a

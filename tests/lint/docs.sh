@@ -7,7 +7,7 @@ cd "${top_srcdir:?}"
 export LC_ALL=C.UTF-8
 status=0
 
-documents=(doc/*.md doc/dev/*.md doc/examples/README.md)
+documents=(doc/*.md doc/dev/*.md doc/dev/design/*.md doc/examples/README.md)
 how_to=(doc/{INSTALL,HISTORY,FLEET,RECOVERY,MONITORING,OPERATIONS,SECURITY,SCALING,S3,MIGRATION}.md)
 
 complain() {
@@ -36,10 +36,24 @@ check_links() {
 				complain "$document: $file has no section $anchor"
 			fi
 		done < <(grep -oP '\]\(\K(?!https?:)[^)]+' "$document" | sort -u)
-		[[ $document == */README.md || -e doc/dev/${document#doc/} ]] ||
+		[[ $document == */README.md ]] ||
 			grep -qF "(${document#doc/})" doc/README.md ||
+			grep -qF "(design/${document#doc/dev/design/})" doc/dev/ARCHITECTURE.md ||
 			complain "$document is not in the index"
 	done
+}
+
+# The files that the design pages name exist, and in the tour `function` (`file`) is defined there.
+# shellcheck disable=SC2016 # the backquotes are Markdown
+check_sources() {
+	local name file
+	while read -r file; do
+		[ -e "$file" ] || complain "doc/dev names $file, which does not exist"
+	done < <(grep -ohP '`\K(src|daemon|fs|tests|contrib)/[\w/.-]+(?=`)' \
+		doc/dev/{ARCHITECTURE,CONTRIBUTING}.md doc/dev/design/*.md | grep -v log-N | sort -u)
+	while IFS='`' read -r _ name _ file _; do
+		grep -qE "^[a-z].*\b$name\(" "$file" || complain "the tour: $name is not in $file"
+	done < <(tr '\n' ' ' <doc/dev/ARCHITECTURE.md | grep -oP '`\w+` +\(`[\w/]+\.c`')
 }
 
 check_alerts() {
@@ -109,6 +123,7 @@ check_width
 check_benchmarks
 check_threats
 check_links
+check_sources
 check_alerts
 check_blocks
 check_commands

@@ -288,7 +288,7 @@ struct cmd_entry {
 };
 
 /* Return the newest log format that this release supports. A cluster uses it
- * only after CMD_FORMAT; see "Upgrades" in doc/dev/ARCHITECTURE.md. */
+ * only after CMD_FORMAT; see "Upgrades" in doc/dev/design/cluster.md. */
 uint32_t cmd_version_max(void);
 
 /* Build a log entry in an empty buffer: call cmd_entry_begin, append encoded
