@@ -161,9 +161,12 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	if (err)
 		return err;
 	po.store = d->store;
-	po.wait = d->plan == STARTUP_HOLD     ? HOST_WAITS_FOR_OPERATOR
-		  : d->plan == STARTUP_REPAIR ? HOST_WAITS_FOR_REPAIR
-					      : HOST_WAITS_TO_START;
+	if (d->plan == STARTUP_HOLD)
+		po.wait = HOST_WAITS_FOR_OPERATOR;
+	else if (d->plan == STARTUP_REPAIR)
+		po.wait = HOST_WAITS_FOR_REPAIR;
+	else
+		po.wait = HOST_WAITS_TO_START;
 	po.node_id = d->node_id;
 	err = api_new(&po, &handlers_features, &d->api, msg);
 	d->host = api_host(d->api);

@@ -470,8 +470,9 @@ static void options_from_mount(int argc, char **argv, struct options *o)
 
 int options_parse(int argc, char **argv, struct options *out)
 {
-	const char *slash = argc ? strrchr(argv[0], '/') : NULL;
-	const char *name = slash ? slash + 1 : argc ? argv[0] : "";
+	const char *program = argc ? argv[0] : "";
+	const char *slash = strrchr(program, '/');
+	const char *name = slash ? slash + 1 : program;
 	bool helper = strncmp(name, "mount.", 6) == 0;
 
 	*out = (struct options){

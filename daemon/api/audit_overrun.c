@@ -36,13 +36,16 @@ static void identify(const struct request *r, uint8_t id[1 + NET_LEN])
 {
 	const struct client *c = &r->client;
 
-	*id = c->has_key ? 'k' : c->has_user ? 'u' : 'a';
-	if (c->has_key)
+	if (c->has_key) {
+		*id = 'k';
 		memcpy(id + 1, c->root_key.bytes, APIKEY_ID_LEN);
-	else if (c->has_user)
+	} else if (c->has_user) {
+		*id = 'u';
 		put_le32(id + 1, audit_user(r));
-	else
+	} else {
+		*id = 'a';
 		memcpy(id + 1, c->address, NET_LEN);
+	}
 }
 
 static void describe(const struct writer *w, char out[CLIENT_TEXT_MAX])

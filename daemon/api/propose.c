@@ -259,10 +259,12 @@ static void answer(struct write *w, int err)
 	list_del(&w->unanswered);
 	w->on_done = NULL;
 	metrics_sub(METRIC_TXN_ACTIVE, 1);
-	metrics_add(err == TALLY_EUNKNOWN ? METRIC_TXN_UNKNOWN
-		    : err || result->err  ? METRIC_TXN_ABORTED
-					  : METRIC_TXN_COMMITTED,
-	    1);
+	if (err == TALLY_EUNKNOWN)
+		metrics_add(METRIC_TXN_UNKNOWN, 1);
+	else if (err || result->err)
+		metrics_add(METRIC_TXN_ABORTED, 1);
+	else
+		metrics_add(METRIC_TXN_COMMITTED, 1);
 	if (!err)
 		request_set_revision(r, result->revision);
 	if (!err && (refusal = fail_tenant(w, result->err)))

@@ -103,6 +103,7 @@ void request_count(struct request *r)
 	const struct client *c = &r->client;
 	const uint8_t *key_id = c->has_key ? c->root_key.bytes : NULL;
 	const bool is_write = r->op->kind == OP_WRITE;
+	struct tally_bytes owner;
 
 	if (r->is_counted)
 		return;
@@ -111,10 +112,8 @@ void request_count(struct request *r)
 	http_req_label(r->http, r->op->name, key_id);
 	/* An administrator's key may have selected a tenant that is not its
 	 * own. */
-	r->usage = key_id ? usage_key_get(key_id,
-				c->is_confined ? c->tenant
-					       : tally_bytes_str("default"))
-			  : NULL;
+	owner = c->is_confined ? c->tenant : tally_bytes_str("default");
+	r->usage = key_id ? usage_key_get(key_id, owner) : NULL;
 	if (!r->usage)
 		return;
 	r->usage->requests++;

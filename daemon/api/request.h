@@ -294,7 +294,9 @@ static inline uint64_t ttl_to_ms(uint64_t seconds)
 /* Apply the default and the cap to a `limit` argument. */
 static inline uint64_t page_size(uint64_t limit, uint64_t usual, uint64_t cap)
 {
-	return !limit ? usual : limit < cap ? limit : cap;
+	if (!limit)
+		return usual;
+	return limit < cap ? limit : cap;
 }
 
 #endif

@@ -236,11 +236,13 @@ static void cluster_load(struct cluster *cl)
 
 	peer_file_read(cl->opts.data_dir, saved);
 	cl->state = (struct cluster_state){.origin = saved_origin(cl, saved),
-	    .join = saved->has_joined     ? CLUSTER_JOIN_DONE
-		    : cl->opts.is_joining ? CLUSTER_JOIN_SPARE
-					  : CLUSTER_JOIN_ALONE,
+	    .join = CLUSTER_JOIN_ALONE,
 	    .listing = saved->is_removed && saved->npeers ? CLUSTER_REMOVED
 							  : CLUSTER_LISTED};
+	if (saved->has_joined)
+		cl->state.join = CLUSTER_JOIN_DONE;
+	else if (cl->opts.is_joining)
+		cl->state.join = CLUSTER_JOIN_SPARE;
 	cl->format = saved->format > CMD_VERSION ? saved->format : CMD_VERSION;
 	cl->join_index = saved->join_index;
 	/* The file of a superseded node lists the other cluster's members. */

@@ -270,9 +270,12 @@ void cluster_hash_tick(struct cluster *cl)
 	 */
 	is_verified = !cl->opts.rehash ||
 		      cl->opts.rehash(d.has_mismatch, cl->opts.rehash_arg);
-	(void)cluster_set_hashes(cl, !d.has_mismatch ? CLUSTER_HASHES_MATCH
-				     : is_verified   ? CLUSTER_HASHES_VERIFIED
-						   : CLUSTER_HASHES_VERIFYING);
+	if (!d.has_mismatch)
+		(void)cluster_set_hashes(cl, CLUSTER_HASHES_MATCH);
+	else if (is_verified)
+		(void)cluster_set_hashes(cl, CLUSTER_HASHES_VERIFIED);
+	else
+		(void)cluster_set_hashes(cl, CLUSTER_HASHES_VERIFYING);
 	(void)cluster_set_verdict(cl, d.verdict);
 	metrics_set(METRIC_DIVERGED, is);
 	/* A snapshot would spread the suspect state to other members. */

@@ -51,9 +51,12 @@ static void health_check_lag(struct cluster *cl, int64_t now_ms)
 		    lag_ms, cl->opts.max_lag_ms);
 	else
 		alarm_clear(ALARM_LAGGING);
-	(void)cluster_set_freshness(cl, is_lagging       ? CLUSTER_LAGGING
-					: is_unconfirmed ? CLUSTER_UNCONFIRMED
-							 : CLUSTER_CURRENT);
+	if (is_lagging)
+		(void)cluster_set_freshness(cl, CLUSTER_LAGGING);
+	else if (is_unconfirmed)
+		(void)cluster_set_freshness(cl, CLUSTER_UNCONFIRMED);
+	else
+		(void)cluster_set_freshness(cl, CLUSTER_CURRENT);
 }
 
 /* Return true if e reaches this node, or the leader reaches e. */

@@ -68,7 +68,10 @@ static void status_members(
 		}
 		if (!is_leader)
 			continue;
-		lag = lag < 0 ? 0 : lag > UINT32_MAX ? UINT32_MAX : lag;
+		if (lag < 0)
+			lag = 0;
+		else if (lag > UINT32_MAX)
+			lag = UINT32_MAX;
 		m->lags[m->nlags++] = (struct msg_lag){members[i].id,
 		    members[i].match_index, (uint32_t)lag,
 		    e && cluster_is_concurrent(e, PEER_LOST_MS)};

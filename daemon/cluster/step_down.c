@@ -99,6 +99,7 @@ void cluster_step_down_tick(struct cluster *cl, int64_t now_ms)
 	bool is_stalled = disk_watch_is_stalled();
 	bool is_full;
 	const struct node_view v = node_view(cl->opts.node);
+	const char *why;
 
 	report_disks(cl, now_ms);
 	if (!v.is_leader || !(v.disk_full || is_stalled))
@@ -113,10 +114,13 @@ void cluster_step_down_tick(struct cluster *cl, int64_t now_ms)
 	next_leader = step_down_target(cl, &v, now_ms);
 	if (next_leader == 0 || now_ms - cl->step_down_ms < STEP_DOWN_MS)
 		return;
-	tally_log(is_full ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    !is_full     ? "the node is draining; transferring leadership"
-	    : is_stalled ? "the disk hangs; transferring leadership"
-			 : "the disk is full; transferring leadership",
+	if (!is_full)
+		why = "the node is draining; transferring leadership";
+	else if (is_stalled)
+		why = "the disk hangs; transferring leadership";
+	else
+		why = "the disk is full; transferring leadership";
+	tally_log(is_full ? TALLY_LOG_WARN : TALLY_LOG_INFO, why,
 	    F_U64("to", next_leader), F_END);
 	step_down_to(cl, next_leader, now_ms);
 }

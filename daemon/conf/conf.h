@@ -219,9 +219,9 @@ static inline const char *conf_archive_location(const struct conf *c)
 {
 	if (!c->archive.enabled)
 		return "";
-	return *c->archive.s3    ? c->archive.s3
-	       : *c->archive.dir ? c->archive.dir
-				 : conf_backup_location(c);
+	if (*c->archive.s3)
+		return c->archive.s3;
+	return *c->archive.dir ? c->archive.dir : conf_backup_location(c);
 }
 
 /* Load the backup key and its predecessors. *out is NULL if there is none.

@@ -91,6 +91,28 @@ static bool conf_parse_number(
 	return is_valid && *out_v >= f->min && *out_v <= f->max;
 }
 
+static int conf_refuse_number(
+    const struct conf_field *f, const char *text, struct tally_errmsg *msg)
+{
+	const char *what = "number", *units = "";
+
+	if (f->kind == CONF_KIND_MODE)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be an octal mode from %04" PRIo64 " to %04" PRIo64
+		    ", not '%.*s'",
+		    f->min, f->max, CONF_SHOWN, text);
+	if (f->kind == CONF_KIND_SIZE) {
+		what = "size";
+		units = " (K, M, G, T may follow)";
+	} else if (f->kind == CONF_KIND_TIME) {
+		what = "duration";
+		units = " seconds (s, m, h, d may follow)";
+	}
+	return tally_fail(msg, TALLY_EINVAL,
+	    "must be a %s from %" PRIu64 " to %" PRIu64 "%s, not '%.*s'", what,
+	    f->min, f->max, units, CONF_SHOWN, text);
+}
+
 static int conf_set_number(
     struct conf *c, enum conf_id id, const char *text, struct tally_errmsg *msg)
 {
@@ -99,19 +121,7 @@ static int conf_set_number(
 	uint64_t v;
 
 	if (!conf_parse_number(f, text, &v))
-		return tally_fail(msg, TALLY_EINVAL,
-		    f->kind == CONF_KIND_MODE
-			? "must be an octal mode from %04" PRIo64
-			  " to %04" PRIo64 ", not '%.*s'"
-		    : f->kind == CONF_KIND_SIZE
-			? "must be a size from %" PRIu64 " to %" PRIu64
-			  " (K, M, G, T may follow), not '%.*s'"
-		    : f->kind == CONF_KIND_TIME
-			? "must be a duration from %" PRIu64 " to %" PRIu64
-			  " seconds (s, m, h, d may follow), not '%.*s'"
-			: "must be a number from %" PRIu64 " to %" PRIu64
-			  ", not '%.*s'",
-		    f->min, f->max, CONF_SHOWN, text);
+		return conf_refuse_number(f, text, msg);
 	if (f->kind == CONF_KIND_U32 || f->kind == CONF_KIND_TIME)
 		*(unsigned *)at = (unsigned)v;
 	else if (f->kind == CONF_KIND_MODE)
@@ -178,10 +188,12 @@ static int conf_set_word(
 /* Credentials are refused, because the configuration is not secret. */
 static bool conf_is_url(const char *text)
 {
-	const size_t scheme = strncmp(text, "http://", 7) == 0    ? 7
-			      : strncmp(text, "https://", 8) == 0 ? 8
-								  : 0;
+	size_t scheme = 0;
 
+	if (strncmp(text, "http://", 7) == 0)
+		scheme = 7;
+	else if (strncmp(text, "https://", 8) == 0)
+		scheme = 8;
 	return scheme && strcspn(text + scheme, "/:") && !strpbrk(text, "@? ");
 }
 

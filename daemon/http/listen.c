@@ -243,6 +243,7 @@ static void listen_log_tcp(const struct http_listener *l)
 	int len = sizeof(addr);
 	char host[NI_MAXHOST] = "", port[NI_MAXSERV] = "";
 	char text[NI_MAXHOST + NI_MAXSERV + 4];
+	const char *name = l->server->opts.name;
 
 	if (uv_tcp_getsockname(&l->h.tcp, (struct sockaddr *)&addr, &len) == 0)
 		(void)getnameinfo((struct sockaddr *)&addr, (socklen_t)len,
@@ -250,11 +251,9 @@ static void listen_log_tcp(const struct http_listener *l)
 		    NI_NUMERICHOST | NI_NUMERICSERV);
 	(void)snprintf(text, sizeof(text),
 	    strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
-	tally_log(TALLY_LOG_INFO, "listening for HTTP",
-	    F_STR(l->server->opts.name ? l->server->opts.name
-		  : l->is_private      ? "private"
-				       : "public",
-		text),
+	if (!name)
+		name = l->is_private ? "private" : "public";
+	tally_log(TALLY_LOG_INFO, "listening for HTTP", F_STR(name, text),
 	    F_STR("tls", l->server->tls ? "yes" : "no"), F_END);
 }
 

@@ -46,20 +46,20 @@ void attempt_put_json(
 {
 	const uint64_t total = a->entries_total;
 	const uint64_t done = MIN(a->entries_done, total);
+	uint64_t percent = 100;
 
+	if (!state) {
+		state = *a->error.text ? "failed" : "running";
+		/* It is not complete until it has been verified. */
+		percent = total ? MIN(done * 100 / total, 99) : 0;
+	}
 	json_str(w, "id", a->id);
-	json_str(w, "state",
-	    state            ? state
-	    : *a->error.text ? "failed"
-			     : "running");
+	json_str(w, "state", state);
 	json_str(w, "label", a->label);
 	json_u64(w, "entries_done", done);
 	json_u64(w, "entries_total", total);
 	json_u64(w, "bytes_written", a->bytes);
-	json_u64(w, "percent",
-	    state   ? 100
-	    : total ? MIN(done * 100 / total, 99) /* not verified yet */
-		    : 0);
+	json_u64(w, "percent", percent);
 	json_str(w, "error", *a->error.text ? a->error.text : NULL);
 }
 

@@ -220,6 +220,15 @@ int backups_drill(struct backups *b, const char *name,
 	return 0;
 }
 
+static const char *drill_phase(const struct drill *d)
+{
+	if (!d)
+		return "idle";
+	if (!d->is_done)
+		return "running";
+	return d->job.err ? "failed" : "done";
+}
+
 void backups_drill_status(struct backups *b, struct tally_buf *out)
 {
 	const struct drill *d = b->drill;
@@ -227,11 +236,7 @@ void backups_drill_status(struct backups *b, struct tally_buf *out)
 	struct json_writer w;
 
 	json_begin(&w, out);
-	json_str(&w, "state",
-	    !d           ? "idle"
-	    : !is_done   ? "running"
-	    : d->job.err ? "failed"
-			 : "done");
+	json_str(&w, "state", drill_phase(d));
 	json_str(&w, "id", is_done ? d->id : "");
 	json_u64(&w, "done", d ? d->job.progress.done : 0);
 	json_u64(&w, "total", d ? d->job.progress.total : 0);

@@ -34,16 +34,16 @@ static int call(struct peer_store *p, const struct backup_remote *request,
 	int err;
 
 	backup_remote_encode(request, &body);
-	err = body.err
-		  ? body.err
-		  : transport_call_wait(p->host->parts.transport,
-			&(struct transport_call){.id = p->node_id,
-			    .is_bulk = true,
-			    .type = MSG_BACKUP,
-			    .body = tally_buf_bytes(&body),
-			    .timeout_ms = p->has_responded ? LATER_TIMEOUT_MS
-							   : FIRST_TIMEOUT_MS},
-			&response);
+	err = body.err;
+	if (!err)
+		err = transport_call_wait(p->host->parts.transport,
+		    &(struct transport_call){.id = p->node_id,
+			.is_bulk = true,
+			.type = MSG_BACKUP,
+			.body = tally_buf_bytes(&body),
+			.timeout_ms = p->has_responded ? LATER_TIMEOUT_MS
+						       : FIRST_TIMEOUT_MS},
+		    &response);
 	if (err) {
 		(void)tally_fail(msg, err, "%.*s", (int)response.len,
 		    response.len ? (const char *)response.p : "");

@@ -99,10 +99,12 @@ static bool is_needed(const struct catalog *c, void *arg)
 
 	if (last_s || !s->empty_since_s || s->empty_since_s > now)
 		s->empty_since_s = last_s ? 0 : now;
-	s->due_s = !last_s && s->has_data
-		       ? s->empty_since_s
-		       : schedule_next(
-			     &s->schedule, last_s ? last_s : s->empty_since_s);
+	if (last_s)
+		s->due_s = schedule_next(&s->schedule, last_s);
+	else if (s->has_data) /* its first backup is due at once */
+		s->due_s = s->empty_since_s;
+	else
+		s->due_s = schedule_next(&s->schedule, s->empty_since_s);
 	if (!s->is_leader && s->due_s < INT64_MAX - FOLLOWER_DELAY_S)
 		s->due_s += MIN(FOLLOWER_DELAY_S,
 		    (schedule_next(&s->schedule, s->due_s) - s->due_s + 1) / 2);

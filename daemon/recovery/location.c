@@ -139,13 +139,13 @@ int location_open(struct host *h, enum location_kind kind, bool is_patient,
 
 int location_error(int err, struct tally_errmsg *msg)
 {
-	if (err == TALLY_EAUTH)
+	if (err == TALLY_EAUTH) {
 		tally_fail_prefix(msg, "check backup.key_file, "
 				       "backup.passphrase_file and "
 				       "backup.old_key_files");
-	return err == TALLY_EAUTH                          ? TALLY_EINVAL
-	       : err == TALLY_ECONN || err == TALLY_ESTALE ? TALLY_EIO
-							   : err;
+		return TALLY_EINVAL;
+	}
+	return err == TALLY_ECONN || err == TALLY_ESTALE ? TALLY_EIO : err;
 }
 
 /* --- Catalogs */

@@ -106,9 +106,9 @@ static int create_tenant(struct restore_job *j, struct tally_bytes name,
 	err = job_execute(j->job, &cmd, true, &result, j->msg);
 	cmd_result_fini(&result);
 	j->created_tenants += !err || err == TALLY_EUNKNOWN;
-	return err == TALLY_EEXIST     ? 0
-	       : err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM
-				       : err;
+	if (err == TALLY_EEXIST)
+		return 0;
+	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
 }
 
 /* The API keys of a different tenant would gain access to the restored data. */

@@ -158,9 +158,11 @@ void archiver_finish_job(struct repo_scheduler *sched)
 	if (w->err == TALLY_EFULL) /* retention may help */
 		retention->due_ms =
 		    MIN(retention->due_ms, sched->now_ms + RETENTION_RETRY_MS);
-	w->due_ms = sched->now_ms + (w->err           ? WRITER_RETRY_MS
-					: a->has_more ? 0
-						      : TICK_MS / 2);
+	w->due_ms = sched->now_ms;
+	if (w->err)
+		w->due_ms += WRITER_RETRY_MS;
+	else if (!a->has_more)
+		w->due_ms += TICK_MS / 2;
 }
 
 static bool must_hold_chunks(

@@ -266,16 +266,16 @@ static int refuse_edit(struct undo_expired *r, const struct expired_edit *e)
 	const int err =
 	    expired_offer_restore(r, e->space, e->path, e->first - 1);
 
-	return err ? err
-		   : tally_fail(r->msg, TALLY_ERANGE,
-			 "the state before revision %" PRIu64
-			 ", where that edit seems to begin, has expired from "
-			 "the history%s",
-			 e->first,
-			 e->has_moved_in
-			     ? " (it renamed another path to this one, so you "
-			       "may have to restore both)"
-			     : "");
+	if (err)
+		return err;
+	return tally_fail(r->msg, TALLY_ERANGE,
+	    "the state before revision %" PRIu64
+	    ", where that edit seems to begin, has expired from "
+	    "the history%s",
+	    e->first,
+	    e->has_moved_in ? " (it renamed another path to this one, so you "
+			      "may have to restore both)"
+			    : "");
 }
 
 int expired_ask_for_time(struct undo_expired *r, int err)

@@ -57,6 +57,13 @@ void undo_list_init(struct undo_list *l)
 	json_array(&l->writer, NULL);
 }
 
+static unsigned item_kind(const struct undo_item *i)
+{
+	if (i->kind_wanted)
+		return i->kind_wanted;
+	return i->kind_now ? i->kind_now : TALLY_KIND_FILE;
+}
+
 void undo_list_add(
     struct undo_list *l, struct tally_bytes tenant, const struct undo_item *i)
 {
@@ -64,9 +71,7 @@ void undo_list_add(
 	    [UNDO_ADD] = "add",
 	    [UNDO_CHANGE] = "change",
 	    [UNDO_REMOVE] = "remove"};
-	const unsigned kind = i->kind_wanted ? i->kind_wanted
-			      : i->kind_now  ? i->kind_now
-					     : TALLY_KIND_FILE;
+	const unsigned kind = item_kind(i);
 	struct json_writer *w = &l->writer;
 
 	l->is_truncated = l->json.len >= LIST_BYTES_MAX;
@@ -334,9 +339,12 @@ static void format_undo(const struct cmd *cmd, const struct undo_summary *s,
 		    (const char *)cmd->tenant.p);
 	if (text->len && !s->n[UNDO_F_IS_RECORDED] &&
 	    (cmd->key.len || is_partial)) {
-		tally_buf_str(text, !is_partial ? path_separator(cmd->key)
-				    : cmd->undo.omits_keys ? " /blobs/"
-							   : " /keys/");
+		if (cmd->undo.omits_keys)
+			tally_buf_str(text, " /blobs/");
+		else if (cmd->undo.omits_blobs)
+			tally_buf_str(text, " /keys/");
+		else
+			tally_buf_str(text, path_separator(cmd->key));
 		tally_shell_word(text, cmd->key);
 	}
 	if (text->len)

@@ -37,9 +37,10 @@ static void describe_member(const struct status *s, const struct peer_info *m,
 		(void)snprintf(
 		    out->label, sizeof(out->label), "%" PRIu64, m->id);
 	out->role = msg_role_name(m->role);
-	out->state = is_lost                      ? "unknown"
-		     : m->id == s->node.leader_id ? "leader"
-						  : "follower";
+	if (is_lost)
+		out->state = "unknown";
+	else
+		out->state = m->id == s->node.leader_id ? "leader" : "follower";
 	out->status = peer_state_name(m->state);
 	if (m->is_self && m->state == PEER_HEALTHY && !s->has_leader)
 		out->status = s->node.is_leader ? "starting" : "no_leader";

@@ -244,23 +244,25 @@ const char *verdict_severity_name(enum verdict_severity severity)
 
 const char *verdict_rate_lag(int64_t lag_ms)
 {
-	return lag_ms < 100     ? "excellent"
-	       : lag_ms <= 500  ? "good"
-	       : lag_ms <= 1000 ? "acceptable"
-				: "high";
+	if (lag_ms < 100)
+		return "excellent";
+	if (lag_ms <= 500)
+		return "good";
+	return lag_ms <= 1000 ? "acceptable" : "high";
 }
 
 const char *verdict_rate_connections(uint64_t open, uint64_t max)
 {
-	return open >= max                       ? "at capacity"
-	       : open * 100 > max * HIGH_PERCENT ? "high"
-	       : open * 2 >= max                 ? "moderate"
-						 : "healthy";
+	if (open >= max)
+		return "at capacity";
+	if (open * 100 > max * HIGH_PERCENT)
+		return "high";
+	return open * 2 >= max ? "moderate" : "healthy";
 }
 
 const char *verdict_rate_writes(uint64_t active)
 {
-	return active < 10               ? "normal"
-	       : active <= ACTIVE_WRITES ? "busy"
-					 : "high";
+	if (active < 10)
+		return "normal";
+	return active <= ACTIVE_WRITES ? "busy" : "high";
 }

@@ -375,11 +375,14 @@ void transport_dial_next(struct transport_conn *c)
 void transport_dial_failed(struct transport_conn *c, int sys)
 {
 	c->dial->is_refused = sys == ECONNREFUSED;
-	c->why = sys == ECONNREFUSED ? "connection refused"
-		 : sys == ETIMEDOUT  ? "connection timed out"
-		 : sys == EHOSTUNREACH || sys == ENETUNREACH
-		     ? "no route to host"
-		     : "connection failed";
+	if (sys == ECONNREFUSED)
+		c->why = "connection refused";
+	else if (sys == ETIMEDOUT)
+		c->why = "connection timed out";
+	else if (sys == EHOSTUNREACH || sys == ENETUNREACH)
+		c->why = "no route to host";
+	else
+		c->why = "connection failed";
 	transport_conn_drop_sock(&c->tcp);
 }
 

@@ -85,11 +85,11 @@ bool share_admits(
 {
 	const uint64_t others = total_held[pool] - s->held[pool];
 	const uint64_t left = capacity > others ? capacity - others : 0;
-
 	/* The last unit cannot be divided. */
-	if (s->is_exempt
-		? exempt_admits(s, pool, n)
-		: s->held[pool] + n <= (left > 1 ? left * 3 / 4 : left))
+	const uint64_t limit = left > 1 ? left * 3 / 4 : left;
+
+	if (s->is_exempt ? exempt_admits(s, pool, n)
+			 : s->held[pool] + n <= limit)
 		return true;
 	refusals[pool]++;
 	return false;

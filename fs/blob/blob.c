@@ -1138,10 +1138,12 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		inode_unlock(n);
 		h->keeps_pages =
 		    b->paged_generation == b->generation && !h->snapshot;
-		h->record->revision =
-		    handle_is_writable(h)
-			? 0
-			: (h->snapshot ? h->snapshot : b->base)->attr.revision;
+		if (handle_is_writable(h))
+			h->record->revision = 0;
+		else if (h->snapshot)
+			h->record->revision = h->snapshot->attr.revision;
+		else
+			h->record->revision = b->base->attr.revision;
 		h->record->unstored = b->is_dirty && handle_is_writable(h);
 		handle_attach(h);
 	}

@@ -288,10 +288,11 @@ struct inode_table *inode_table_new(inode_select_fn *select)
 
 static enum inode_space space_of(const struct tree_row *row)
 {
-	return row->kind == TREE_KEYS    ? SPACE_KEYS
-	       : row->kind == TREE_CACHE ? SPACE_CACHE
-	       : row->kind == TREE_BLOBS ? SPACE_BLOBS
-					 : SPACE_VIRTUAL;
+	if (row->kind == TREE_KEYS)
+		return SPACE_KEYS;
+	if (row->kind == TREE_CACHE)
+		return SPACE_CACHE;
+	return row->kind == TREE_BLOBS ? SPACE_BLOBS : SPACE_VIRTUAL;
 }
 
 void inode_table_set_root(
@@ -436,8 +437,9 @@ struct inode *inode_nearest(struct inode_table *t, enum inode_space space,
 	(void)snprintf(copy, sizeof(copy), "%.*s", (int)path.len,
 	    path.len ? (const char *)path.p : "");
 	table_lock(t);
-	n = t->root->space == space ? t->root
-				    : find_name(t, t->root, top ? top : "keys");
+	n = t->root;
+	if (n->space != space)
+		n = find_name(t, n, top ? top : "keys");
 	name = strtok_r(copy + strlen(t->root_path), "/", &rest);
 	while (n && name) {
 		next = find_name(t, n, name);
@@ -634,15 +636,15 @@ static struct inode *enter_row(
     struct inode_table *t, const struct inode_where *w)
 {
 	struct inode *n = find_name(t, w->parent, w->name);
+	enum tally_kind kind = w->kind;
 
 	if (n && !n->is_detached && !(w->is_unshared && n->opens))
 		return n;
+	if (!kind)
+		kind = tree_is_dir(w->row) ? TALLY_KIND_DIR : TALLY_KIND_FILE;
 	return inode_new(t,
 	    choose_id(t, strchr(w->row->path, '*') ? 0 : tree_id(w->row)),
-	    w->row, space_of(w->row),
-	    w->kind               ? w->kind
-	    : tree_is_dir(w->row) ? TALLY_KIND_DIR
-				  : TALLY_KIND_FILE);
+	    w->row, space_of(w->row), kind);
 }
 
 /* Return the inode that the directory w has in w->parent, or NULL. "old" has

@@ -433,11 +433,11 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 		err = handle_check(&o.c, h, false);
 	if (!err)
 		err = ops_fence(&o, h);
-	if (!err)
+	if (!err && h)
+		err = ops_run(&o, id, OPS_BY_HANDLE, do_setattr, &rq);
+	else if (!err)
 		err = ops_run(&o, id,
-		    h                                  ? OPS_BY_HANDLE
-		    : rq.changes.set & REMOTE_SET_SIZE ? OPS_BY_PATH
-						       : OPS_BY_ANY,
+		    rq.changes.set & REMOTE_SET_SIZE ? OPS_BY_PATH : OPS_BY_ANY,
 		    do_setattr, &rq);
 	o.c.has_attr = true;
 	o.c.handle = h;

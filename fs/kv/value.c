@@ -500,7 +500,11 @@ static int adopt(
 		return TALLY_EEXIST;
 	attr_cache_last(n, &mine);
 	attr_to_stat(fs, &theirs, &st);
-	st.st_mode >>= st.st_uid == mine.uid ? 6 : st.st_gid == c->gid ? 3 : 0;
+	/* Move the bits that apply to the caller to the place of S_IRWXO. */
+	if (st.st_uid == mine.uid)
+		st.st_mode >>= 6;
+	else if (st.st_gid == c->gid)
+		st.st_mode >>= 3;
 	if (mine.uid != 0 && (st.st_mode & wanted) != wanted)
 		return tally_fail(&c->msg, TALLY_EACCES,
 		    "another user has just created this file, and its mode "

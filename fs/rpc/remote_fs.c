@@ -641,7 +641,10 @@ int remote_blob_space(
 	    json_get_u64(cJSON_GetObjectItem(json, "usage"), "bytes_on_disk");
 	max = json_get_u64(
 	    cJSON_GetObjectItem(json, "max_limits"), "bytes_on_disk");
-	out->left = !max ? UINT64_MAX : max > used ? max - used : 0;
+	if (max)
+		out->left = max > used ? max - used : 0;
+	else
+		out->left = UINT64_MAX;
 	out->chunk_max = cJSON_HasObjectItem(json, "max_chunk_bytes")
 			     ? json_get_u64(json, "max_chunk_bytes")
 			     : BLOB_CHUNK;

@@ -129,14 +129,16 @@ static int get_ids(struct fs *fs, struct caller *c, enum tree_kind dir,
     const char *id, cJSON **out, const char **out_list)
 {
 	*out = NULL;
-	*out_list = dir == TREE_MEMBERS    ? "members"
-		    : dir == TREE_API_KEYS ? "keys"
-					   : "backups";
-	return render_doc(fs, c,
-	    dir == TREE_MEMBERS    ? RENDER_CLUSTER
-	    : dir == TREE_API_KEYS ? RENDER_KEYS
-				   : RENDER_BACKUPS,
-	    id, out);
+	if (dir == TREE_MEMBERS) {
+		*out_list = "members";
+		return render_doc(fs, c, RENDER_CLUSTER, id, out);
+	}
+	if (dir == TREE_API_KEYS) {
+		*out_list = "keys";
+		return render_doc(fs, c, RENDER_KEYS, id, out);
+	}
+	*out_list = "backups";
+	return render_doc(fs, c, RENDER_BACKUPS, id, out);
 }
 
 struct item {

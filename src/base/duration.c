@@ -80,9 +80,8 @@ bool tally_duration_parse(
 
 struct tally_duration_text tally_duration_format(double seconds)
 {
-	const uint64_t s = (uint64_t)(seconds > 1e18 ? 1e18
-				      : seconds > 0  ? seconds
-						     : 0);
+	const double capped = seconds > 1e18 ? 1e18 : seconds;
+	const uint64_t s = capped > 0 ? (uint64_t)capped : 0;
 	const unsigned hours = (unsigned)(s / 3600 % 24);
 	const unsigned minutes = (unsigned)(s / 60 % 60);
 	const unsigned rest = (unsigned)(s % 60);

@@ -193,12 +193,22 @@ static bool is_selected(const char *key)
 
 /* --- Values. Each function writes at q and returns the new end. */
 
+/* The length of the multibyte sequence that begins with this byte, or 0. */
+static size_t sequence_len(uint8_t first)
+{
+	if (first < 0xc0)
+		return 0;
+	if (first < 0xe0)
+		return 2;
+	return first < 0xf0 ? 3 : 4;
+}
+
 /* Return the length of the UTF-8 sequence at p, or 0 if it is invalid (RFC
  * 3629, section 4). */
 static size_t decode_utf8(const uint8_t *p, size_t left, uint32_t *out)
 {
 	static const uint32_t smallest[] = {0, 0, 0x80, 0x800, 0x10000};
-	const size_t len = *p < 0xc0 ? 0 : *p < 0xe0 ? 2 : *p < 0xf0 ? 3 : 4;
+	const size_t len = sequence_len(*p);
 	uint32_t c = *p & (0x7fU >> len);
 
 	if (!len || len > left || *p > 0xf4)

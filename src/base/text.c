@@ -20,7 +20,12 @@ size_t tally_utf8_len(const uint8_t *p, size_t left)
 		return 1;
 	if (p[0] < 0xc2 || p[0] > 0xf4)
 		return 0;
-	len = p[0] < 0xe0 ? 2 : p[0] < 0xf0 ? 3 : 4;
+	if (p[0] < 0xe0)
+		len = 2;
+	else if (p[0] < 0xf0)
+		len = 3;
+	else
+		len = 4;
 	if (len > left)
 		return 0;
 	if (p[0] == 0xe0)

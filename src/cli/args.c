@@ -519,6 +519,13 @@ static void args_take_file(struct cli *c)
 	c->n_args = is_set ? 2 : 1;
 }
 
+static const char *args_shorthand_text(const struct cli *c)
+{
+	if (!c->shorthand)
+		return "";
+	return c->shorthand == TALLY_SPACE_CACHE ? "cache " : "blob ";
+}
+
 /* Without a value, set, setnx and append read a file that nothing has read yet,
  * and for a blob also a pipe. Other input needs "-", or else an empty variable
  * in a `while read` loop would store the rest of the loop's input. */
@@ -535,10 +542,7 @@ static int args_imply_input(struct cli *c, struct tally_errmsg *msg)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "%s is missing; for standard input, write: tally %s%s %s -",
 		    c->cmd->run == cli_append ? "DATA" : "VALUE",
-		    c->shorthand == TALLY_SPACE_CACHE ? "cache "
-		    : c->shorthand                    ? "blob "
-						      : "",
-		    c->cmd->name, c->args[0]);
+		    args_shorthand_text(c), c->cmd->name, c->args[0]);
 	c->args[c->n_args++] = "-";
 	return 0;
 }

@@ -160,7 +160,10 @@ static void complete_operand(struct cli *c, const char *partial)
 		kind = 'k';
 	if (c->tail || expects_blob_file(c))
 		kind = 'f';
-	(void)puts(kind == 'k' ? "keys" : kind == 'f' ? "files" : "words");
+	if (kind == 'k')
+		(void)puts("keys");
+	else
+		(void)puts(kind == 'f' ? "files" : "words");
 	if (kind == 'k') {
 		complete_keys(c, partial);
 	} else if (kind == 'm') {

@@ -495,14 +495,19 @@ static bool call_may_be_malformed(
 	return arg->type == ARG_OBJECT || arg->type == ARG_OCTAL;
 }
 
+static const char *call_choices(const struct op_arg *arg)
+{
+	if (arg->type == ARG_BOOL)
+		return "true|false";
+	return arg->flags & ARG_POSITIONAL ? arg->choices : NULL;
+}
+
 /* Store one word. Paths, lengths, and the choices and bounds of options are
  * left for the daemon to check. */
 static int call_take(struct call *call, const struct op_arg *arg,
     struct tally_bytes word, struct tally_errmsg *msg)
 {
-	const char *choices = arg->type == ARG_BOOL         ? "true|false"
-			      : arg->flags & ARG_POSITIONAL ? arg->choices
-							    : NULL;
+	const char *choices = call_choices(arg);
 	const struct op_arg *alternative = call_alternative(call, arg);
 	char name[CALL_NAME_MAX], buf[CALL_NAME_MAX];
 	const char *expected = NULL;

@@ -82,14 +82,14 @@ static int follow_line(struct follow *w)
 	const char *op = follow_op(line, buf);
 	bool is_lost = op && strcmp(op, "lost") == 0;
 	bool is_progress = op && strcmp(op, "progress") == 0;
-	const char *at = !f->topic ? "revision"
-			 : is_lost ? "oldest"
-				   : "sequence";
+	const char *at = "revision";
 	bool has_ended = op && strcmp(op, "ended") == 0, is_old = false;
 	const bool is_notice = is_lost || is_progress || has_ended;
 	uint64_t n = f->from;
 	int err = 0;
 
+	if (f->topic)
+		at = is_lost ? "oldest" : "sequence";
 	if (!has_ended && !follow_number(line, at, &n))
 		err = TALLY_EIO;
 	if (!err && !f->topic) /* keep reads monotonic after failover */

@@ -56,7 +56,9 @@ static uint64_t parse_number(const char *s)
 			return 0;
 		v = v * 10 + (uint64_t)(*s - '0');
 	}
-	return strcmp(s, quoted ? "\"" : "") == 0 ? v : 0;
+	if (strcmp(s, quoted ? "\"" : "") != 0)
+		return 0;
+	return v;
 }
 
 /* Copy the value of the current header, unless it is too long. */

@@ -167,7 +167,9 @@ static int check_key(struct store_txn *t, const struct rollout_report *report)
 		err = key_load(t, &keys, report->key, KEY_REVOKED_SUFFIX, &e);
 	if (err == TALLY_ENOTFOUND)
 		err = key_load(t, &keys, report->owner, KEY_REVOKED_SUFFIX, &e);
-	return !err ? TALLY_EAUTH : err == TALLY_ENOTFOUND ? 0 : err;
+	if (!err)
+		return TALLY_EAUTH;
+	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 /* --- Turns and halts */
@@ -343,6 +345,14 @@ struct other_reports {
 	uint64_t good, good_at; /* the newest version that works */
 };
 
+/* The version that a host has finished trying, or 0. */
+static uint64_t tried_version(const struct rollout_report *r)
+{
+	if (r->state == ROLLOUT_IDLE)
+		return r->version;
+	return r->state == ROLLOUT_FAILED ? r->candidate : 0;
+}
+
 static int on_other_report(
     const struct rollout *stored, const struct rollout_report *r, void *arg)
 {
@@ -358,11 +368,7 @@ static int on_other_report(
 		s->good_at = r->good_at;
 	}
 	if (r->is_canary && !r->has_stopped && !rollout_is_stale(r, w->now_ms))
-		s->awaits_canary |=
-		    s->asker->candidate !=
-		    (r->state == ROLLOUT_IDLE        ? r->version
-			: r->state == ROLLOUT_FAILED ? r->candidate
-						     : 0);
+		s->awaits_canary |= s->asker->candidate != tried_version(r);
 	return 0;
 }
 
@@ -388,10 +394,14 @@ static int find_obstacle(struct work *w, const struct rollout_report *report,
 	else if (report->state == ROLLOUT_WAITING && !report->is_canary &&
 		 w->now_ms < r->canary_ms)
 		err = read_other_reports(w, report, &s);
-	*out = h                                 ? ROLLOUT_HALTED
-	       : rollout_is_paused(r, w->now_ms) ? ROLLOUT_PAUSED
-	       : s.awaits_canary                 ? ROLLOUT_CANARY
-						 : ROLLOUT_WAIT;
+	if (h)
+		*out = ROLLOUT_HALTED;
+	else if (rollout_is_paused(r, w->now_ms))
+		*out = ROLLOUT_PAUSED;
+	else if (s.awaits_canary)
+		*out = ROLLOUT_CANARY;
+	else
+		*out = ROLLOUT_WAIT;
 	return err;
 }
 

@@ -89,11 +89,12 @@ static void on_loss(
 static int loss_compare_keys(const void *x, const void *y)
 {
 	const struct loss *a = x, *b = y;
-	int order = a->db != b->db ? (int)a->db - (int)b->db
-				   : memcmp(a->key.p, b->key.p,
-					 a->key.len < b->key.len ? a->key.len
-								 : b->key.len);
+	const size_t common = a->key.len < b->key.len ? a->key.len : b->key.len;
+	int order;
 
+	if (a->db != b->db)
+		return (int)a->db - (int)b->db;
+	order = memcmp(a->key.p, b->key.p, common);
 	return order ? order
 		     : (a->key.len > b->key.len) - (a->key.len < b->key.len);
 }

@@ -57,6 +57,7 @@ int bucket_attach(struct object_store *s, const char *cluster,
 	const struct tally_bytes want = tally_bytes_str(DESCRIPTOR);
 	struct tally_buf stored = tally_buf(BLOB_CHUNK);
 	struct tally_buf plain = tally_buf(BLOB_CHUNK);
+	const struct tally_buf *found = key ? &plain : &stored;
 	char name[BUCKET_NAME_LEN];
 	int err;
 
@@ -78,8 +79,7 @@ int bucket_attach(struct object_store *s, const char *cluster,
 		err = crypt_open(
 		    key, name, tally_buf_bytes(&stored), &plain, msg);
 	if (err ? repo_is_untrusted(err)
-		: !tally_bytes_eq(
-		      tally_buf_bytes(key ? &plain : &stored), want))
+		: !tally_bytes_eq(tally_buf_bytes(found), want))
 		err = tally_fail(msg, TALLY_EAUTH,
 		    "blobs.key_file differs from the setting with which %s was "
 		    "created",

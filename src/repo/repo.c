@@ -511,8 +511,8 @@ int frame_decode_up_to(struct repo *r, const struct timeline_id *t,
 		err = decompress(r, payload, head.raw_len, raw);
 	if (err == TALLY_ENOMEM)
 		return no_memory(msg);
-	return err ? tally_fail(msg, TALLY_ECORRUPT,
-			 "%s is corrupt: it fails its %s", context,
-			 r->opts.key ? "authentication" : "checksum")
-		   : 0;
+	if (!err)
+		return 0;
+	return tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt: it fails its %s",
+	    context, r->opts.key ? "authentication" : "checksum");
 }

@@ -443,10 +443,10 @@ static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 	    .hashes = u->hashes.p};
 	transfer_put_chunks(u->transfer.request, &u->list, has_target, &items);
 	chunks.items = tally_buf_bytes(&items);
-	err = items.err
-		  ? items.err
-		  : transfer_claim(&u->transfer, chunks, run_ensure_quorum,
-			has_target ? propose_blob : on_retained);
+	err = items.err;
+	if (!err)
+		err = transfer_claim(&u->transfer, chunks, run_ensure_quorum,
+		    has_target ? propose_blob : on_retained);
 	tally_buf_fini(&items);
 	return err;
 }

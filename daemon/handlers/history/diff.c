@@ -146,10 +146,10 @@ static int diff_path(struct diff *d, struct tally_bytes path)
 	}
 	scan_begin_item(&d->scan);
 	pair_put_name(&p, out);
-	json_str(out, "change",
-	    !p.has_old   ? "added"
-	    : !p.has_new ? "deleted"
-			 : "modified");
+	if (!p.has_old)
+		json_str(out, "change", "added");
+	else
+		json_str(out, "change", p.has_new ? "modified" : "deleted");
 	if (d->has_patches)
 		pair_put_patch(&d->compare, &p, out);
 	json_end(out);

@@ -213,11 +213,12 @@ static bool parse_range(struct tally_bytes text, uint8_t out[UNDO_RANGE_LEN])
 {
 	struct tally_bytes low = {text.p, 0}, high;
 	uint64_t first, last;
-	size_t skip;
+	size_t skip = 0;
 
 	while (low.len < text.len && !strchr("-.", text.p[low.len]))
 		low.len++;
-	skip = low.len == text.len ? 0 : text.p[low.len] == '-' ? 1 : 2;
+	if (low.len < text.len) /* the separator is "-" or ".." */
+		skip = text.p[low.len] == '-' ? 1 : 2;
 	if (skip == 2 && (low.len + 2 > text.len || text.p[low.len + 1] != '.'))
 		return false;
 	high = skip ? tally_bytes(
@@ -321,9 +322,12 @@ int handle_revert(struct request *r, const struct revert_args *a)
 	u->cmd.undo.key_revision = r->client.key_revision;
 	u->cmd.fence = r->headers.fence;
 	u->cmd.undo.author = tally_bytes_str(a->has_author ? a->author : "");
-	u->cmd.undo.policy = a->force            ? UNDO_FORCE
-			     : a->skip_conflicts ? UNDO_SKIP
-						 : UNDO_REFUSE;
+	if (a->force)
+		u->cmd.undo.policy = UNDO_FORCE;
+	else if (a->skip_conflicts)
+		u->cmd.undo.policy = UNDO_SKIP;
+	else
+		u->cmd.undo.policy = UNDO_REFUSE;
 	if (a->all_tenants)
 		u->cmd.tenant.len = 0;
 	if (!err)

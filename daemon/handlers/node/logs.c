@@ -151,14 +151,13 @@ static void on_request_free(struct request *r)
 int handle_logs(struct request *r, const struct logs_args *a)
 {
 	struct reading *g = r->context = arena_alloc(&r->arena, sizeof(*g));
+	const uint64_t default_size = a->has_from ? PAGE_BYTES : TAIL_BYTES;
 
 	*g = (struct reading){.request = r,
 	    .args = a,
 	    .lines = a->has_lines ? a->lines : DEFAULT_LINES,
 	    .position = a->has_from ? MIN(a->from, LOG_TAIL - 1) : LOG_TAIL,
-	    .max = a->has_size   ? a->size
-		   : a->has_from ? PAGE_BYTES
-				 : TAIL_BYTES};
+	    .max = a->has_size ? a->size : default_size};
 	tally_buf_init(&g->text, TAIL_BYTES);
 	r->on_free = on_request_free;
 	r->is_quiet = true; /* or following the access log would feed it */

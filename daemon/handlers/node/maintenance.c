@@ -52,9 +52,9 @@ static void describe_scrub(
 	    .is_running = s.is_running || !finding,
 	    .done = s.records + s.chunks.chunks,
 	    .total = MAX(s.records, s.records_total) + s.chunks_total,
-	    .err = s.err  ? s.err
-		   : lost ? TALLY_ECORRUPT
-			  : 0};
+	    .err = s.err};
+	if (!p->err && lost)
+		p->err = TALLY_ECORRUPT;
 	json_u64(out, "records", s.records);
 	json_u64(out, "chunks", s.chunks.chunks);
 	json_u64(out, "corrupt_chunks", s.chunks.corrupt);
@@ -182,16 +182,21 @@ static void describe_compact(
 		    log_before, log_after);
 }
 
+static const char *job_state(const struct progress *p)
+{
+	if (!p->has_started)
+		return "idle";
+	if (p->is_running)
+		return "running";
+	return p->err ? "failed" : "done";
+}
+
 static void describe_job(
     struct request *r, describe_fn describe, struct progress *p)
 {
 	tally_buf_reset(&r->out);
 	describe(r->host, p, reply_begin(r));
-	json_str(&r->json, "state",
-	    !p->has_started ? "idle"
-	    : p->is_running ? "running"
-	    : p->err        ? "failed"
-			    : "done");
+	json_str(&r->json, "state", job_state(p));
 	json_u64(&r->json, "done", p->done);
 	json_u64(&r->json, "total", p->total);
 	json_str(&r->json, "message",

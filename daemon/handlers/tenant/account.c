@@ -100,9 +100,10 @@ static int select_tenant(struct request *r, struct tally_bytes named,
 
 	if (err)
 		return err;
-	*out = api_key     ? key.record.tenant
-	       : named.len ? named
-			   : r->client.tenant;
+	if (api_key)
+		*out = key.record.tenant;
+	else
+		*out = named.len ? named : r->client.tenant;
 	return account_check_tenant(r, *out);
 }
 

@@ -146,9 +146,11 @@ static void print_figures(const cJSON *json)
 	const double tolerated = cli_number(json, "failures_tolerated");
 	const char *leader = cli_field(json, "leader_name");
 
-	(void)printf("leader    %s\n", !cli_leader(json) ? "none"
-				       : *leader         ? leader
-							 : cli_leader(json));
+	if (!cli_leader(json))
+		leader = "none";
+	else if (!*leader)
+		leader = cli_leader(json);
+	(void)printf("leader    %s\n", leader);
 	(void)printf("cluster   %s of %s voters healthy, tolerates %.0f "
 		     "failure%s, lag up to %s\n",
 	    cli_field(json, "healthy_voters"), cli_field(json, "voters"),

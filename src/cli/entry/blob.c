@@ -55,9 +55,10 @@ static int blob_send(
 static int blob_read(struct cli *c, FILE *in, uint8_t *buf, size_t *out_len)
 {
 	*out_len = fread(buf, 1, BLOB_CHUNK, in);
-	return ferror(in) ? cli_fail(c, c->file ? c->file : "standard input",
-				tally_err_from_errno(errno), strerror(errno))
-			  : CLI_DONE;
+	if (!ferror(in))
+		return CLI_DONE;
+	return cli_fail(c, c->file ? c->file : "standard input",
+	    tally_err_from_errno(errno), strerror(errno));
 }
 
 /* Send the write in c->call with the options of cli_store. */

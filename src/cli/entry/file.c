@@ -65,8 +65,11 @@ static int ttl_show(struct cli *c)
 	err = cli_request(c, NULL);
 	if (err && err != TALLY_ENODATA)
 		return cli_fail(c, c->subject, err, c->response.error.text);
-	seconds = err ? tally_bytes_str(c->given[CLI_JSON] ? "null" : "never")
-		      : tally_buf_bytes(&c->response.body);
+	if (err)
+		seconds =
+		    tally_bytes_str(c->given[CLI_JSON] ? "null" : "never");
+	else
+		seconds = tally_buf_bytes(&c->response.body);
 	if (c->given[CLI_JSON]) {
 		cli_document_begin(&w);
 		json_raw(&w, "ttl", seconds);

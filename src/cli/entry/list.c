@@ -37,13 +37,14 @@ static int list_invalid(struct list_state *l)
 
 static void list_add_attributes(struct columns *t, const struct tally_attr *a)
 {
-	char mode[] = "?rwxrwxrwx", when[32] = "";
+	char mode[] = "-rwxrwxrwx", when[32] = "";
 	time_t sec = (time_t)(a->mtime_ns / 1000000000);
 	struct tm tm;
 
-	mode[0] = a->kind == TALLY_KIND_DIR       ? 'd'
-		  : a->kind == TALLY_KIND_SYMLINK ? 'l'
-						  : '-';
+	if (a->kind == TALLY_KIND_DIR)
+		mode[0] = 'd';
+	else if (a->kind == TALLY_KIND_SYMLINK)
+		mode[0] = 'l';
 	for (unsigned i = 0; i < 9; i++)
 		if (!(a->mode >> (8 - i) & 1))
 			mode[i + 1] = '-';
@@ -199,13 +200,14 @@ int cli_ls(struct cli *c)
 	    .headings = c->given[CLI_LONG]
 			    ? "mode|>uid|>gid|>size|>revision|modified|name"
 			    : NULL,
-	    .array = all    ? "data"
-		     : json ? "entries"
-			    : NULL,
 	    .take = all ? take_key : take_entry,
 	};
 	int status;
 
+	if (all)
+		l.array = "data";
+	else if (json)
+		l.array = "entries";
 	if (all && c->given[CLI_LONG])
 		return cli_misuse(
 		    c, c->cmd->name, "-l and -r are mutually exclusive");

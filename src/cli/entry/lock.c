@@ -162,6 +162,16 @@ static void lock_abandon(struct lock_run *r)
 		    "the lock was lost: the store was rolled back");
 }
 
+static const char *lock_loss_text(int err)
+{
+	if (err == TALLY_ESESSION)
+		return "the lock was lost: its lease expired, or it was "
+		       "released by an administrator";
+	if (err == TALLY_ENOTENANT)
+		return "the lock was lost: its tenant has been deleted";
+	return "the lock was lost: its lease could not be renewed";
+}
+
 /* Renew the lease, and set r->lost if it has expired. The fence makes this fail
  * if the session has survived a rollback but the grant has not. Returns true
  * on success. */
@@ -189,13 +199,8 @@ static bool lock_renew(struct lock_run *r)
 		r->must_close = err == TALLY_ESESSION;
 		if (!r->has_started) /* lock_get() requests it again */
 			return false;
-		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
-		    err == TALLY_ESESSION
-			? "the lock was lost: its lease expired, or it was "
-			  "released by an administrator"
-		    : err == TALLY_ENOTENANT
-			? "the lock was lost: its tenant has been deleted"
-			: "the lock was lost: its lease could not be renewed");
+		(void)cli_fail(
+		    r->c, r->name, TALLY_ESESSION, lock_loss_text(err));
 	}
 	return false;
 }

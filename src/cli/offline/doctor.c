@@ -421,12 +421,12 @@ static void doctor_verdict(struct doctor *x, const cJSON *status)
 		    "the cluster was not checked: an API key of one tenant or "
 		    "prefix receives no verdict; use the socket or another "
 		    "key");
+	else if (!strcmp(verdict, "healthy"))
+		doctor_report(x, DOCTOR_OK, "the status is healthy");
+	else if (!strcmp(verdict, "unavailable"))
+		doctor_report(x, DOCTOR_FAIL, "the status is unavailable");
 	else
-		doctor_report(x,
-		    !strcmp(verdict, "healthy")       ? DOCTOR_OK
-		    : !strcmp(verdict, "unavailable") ? DOCTOR_FAIL
-						      : DOCTOR_WARN,
-		    "the status is %s", verdict);
+		doctor_report(x, DOCTOR_WARN, "the status is %s", verdict);
 	cJSON_ArrayForEach(r, cJSON_GetObjectItem(status, "reasons"))
 	{
 		if (cli_field_is(r, "severity", "warning") &&

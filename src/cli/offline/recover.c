@@ -499,7 +499,8 @@ int cli_recover(struct cli *c)
 		dir_close(&r->d);
 	}
 	free(r);
-	return err ? cli_fail(c, NULL, err,
-			 *msg.text ? msg.text : tally_err_text(err))
-		   : status;
+	if (!err)
+		return status;
+	return cli_fail(
+	    c, NULL, err, *msg.text ? msg.text : tally_err_text(err));
 }

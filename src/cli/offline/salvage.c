@@ -285,9 +285,9 @@ static int move(const struct run *r, const char *from, const char *to,
 	if (!err)
 		err = tally_dir_sync(
 		    &r->top, strchr(to, '/') ? r->name : ".", msg);
-	return err ? err
-		   : tally_dir_sync(
-			 &r->top, strchr(to, '/') ? "." : r->name, msg);
+	if (err)
+		return err;
+	return tally_dir_sync(&r->top, strchr(to, '/') ? "." : r->name, msg);
 }
 
 static int run_exchange(const struct run *r, struct tally_errmsg *msg)

@@ -205,14 +205,19 @@ static int make_patch(
 	return status;
 }
 
+static enum undo_action action_of(const struct apply_node *n)
+{
+	if (!n->stored.kind)
+		return UNDO_ADD;
+	return n->local.kind ? UNDO_CHANGE : UNDO_REMOVE;
+}
+
 static int show(struct run *r, const struct apply_node *n)
 {
 	static const char *const names[] = {[UNDO_ADD] = "add",
 	    [UNDO_CHANGE] = "change",
 	    [UNDO_REMOVE] = "remove"};
-	const enum undo_action action = !n->stored.kind  ? UNDO_ADD
-					: !n->local.kind ? UNDO_REMOVE
-							 : UNDO_CHANGE;
+	const enum undo_action action = action_of(n);
 	const enum tally_kind kind =
 	    n->local.kind ? n->local.kind : n->stored.kind;
 	const struct cli *c = r->apply.cli;

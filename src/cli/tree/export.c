@@ -48,11 +48,9 @@ static la_ssize_t on_write(
     struct archive *a, void *arg, const void *data, size_t len)
 {
 	const struct export_job *x = arg;
+	const int fd = x->file.fd < 0 ? STDOUT_FILENO : x->file.fd;
 	int err =
-	    x->has_failed
-		? 0
-		: tally_file_write(x->file.fd < 0 ? STDOUT_FILENO : x->file.fd,
-		      tally_bytes(data, len));
+	    x->has_failed ? 0 : tally_file_write(fd, tally_bytes(data, len));
 
 	if (err)
 		libarchive.set_error(

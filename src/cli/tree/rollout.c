@@ -51,9 +51,9 @@ static const char *host_status(
 		return *cli_field(host, "error") ? "error" : "stopped";
 	if (strcmp(state, "idle") != 0)
 		return state;
-	return is_current(s, host)         ? "current"
-	       : *cli_field(host, "error") ? "error"
-					   : "behind";
+	if (is_current(s, host))
+		return "current";
+	return *cli_field(host, "error") ? "error" : "behind";
 }
 
 /* With --wait, an error is final if the host has rejected this version or has

@@ -64,10 +64,9 @@ static int rename_step(struct fsm_ctx *c, struct history_change *change)
 
 	if (err)
 		return err;
-	return change->kind == (is_out ? HISTORY_MOVE_IN : HISTORY_MOVE_OUT) &&
-		       tally_bytes_eq(change->path, half.other)
-		   ? 0
-		   : TALLY_ENOTFOUND;
+	if (change->kind != (is_out ? HISTORY_MOVE_IN : HISTORY_MOVE_OUT))
+		return TALLY_ENOTFOUND;
+	return tally_bytes_eq(change->path, half.other) ? 0 : TALLY_ENOTFOUND;
 }
 
 /* Move e from change to the file's next version in its direction. */
@@ -305,9 +304,9 @@ static int gaps_edit(
 		return was_covered ? 0 : TALLY_ENOTFOUND;
 	history_gap_put(&new, out);
 	/* Exclusions leave space for purges, and a purge of all always fits. */
-	return count < (is_purge ? HISTORY_GAPS_MAX : HISTORY_GAPS_MAX / 2)
-		   ? 0
-		   : TALLY_ETOOBIG;
+	if (count >= (is_purge ? HISTORY_GAPS_MAX : HISTORY_GAPS_MAX / 2))
+		return TALLY_ETOOBIG;
+	return 0;
 }
 
 int fsm_op_history_gap(

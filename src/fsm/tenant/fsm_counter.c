@@ -108,7 +108,9 @@ int query_tenant_name(struct store_txn *t, uint32_t id, struct tally_bytes *out)
 	const int err = tenant_each(
 	    t, tally_bytes(NULL, 0), on_name, &(struct name_search){id, out});
 
-	return err == TALLY_EINTR ? 0 : err ? err : TALLY_ENOTFOUND;
+	if (err == TALLY_EINTR) /* on_name has found it */
+		return 0;
+	return err ? err : TALLY_ENOTFOUND;
 }
 
 struct holdings_walk {

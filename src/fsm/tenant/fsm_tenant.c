@@ -50,10 +50,14 @@ struct tally_bytes fsm_tenant_encode(
 	put_le64(p + 32, (uint64_t)t->created_ns);
 	p[40] = t->is_deleting;
 	put_le64(p + 41, (uint64_t)t->origin);
-	version = t->origin                      ? 4
-		  : t->created || t->is_deleting ? 3
-		  : more                         ? 2
-						 : 1;
+	if (t->origin)
+		version = 4;
+	else if (t->created || t->is_deleting)
+		version = 3;
+	else if (more)
+		version = 2;
+	else
+		version = 1;
 	put_le32(rec, version);
 	put_le32(rec + 4, t->id);
 	return tally_bytes(rec, lengths[version]);

@@ -212,7 +212,9 @@ static int purge_trees(struct fsm_ctx *c, int64_t *work)
 	const int err = fsm_tree_purge(c);
 
 	(void)work;
-	return err == TALLY_ENOTFOUND ? 0 : err ? err : MORE;
+	if (err == TALLY_ENOTFOUND)
+		return 0;
+	return err ? err : MORE;
 }
 
 static int purge_rollouts(struct fsm_ctx *c, int64_t *work)

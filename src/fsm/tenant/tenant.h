@@ -47,7 +47,9 @@ struct fsm_tenant {
  * It is never 0, and a restore that creates the tenant again preserves it. */
 static inline int64_t tenant_identity(const struct fsm_tenant *t)
 {
-	return t->origin ? t->origin : t->created_ns ? t->created_ns : 1;
+	if (t->origin)
+		return t->origin;
+	return t->created_ns ? t->created_ns : 1;
 }
 
 /* Report whether the tenant holds the daemon's own records. Pure. */

@@ -175,9 +175,9 @@ int fsm_tree_purge(struct fsm_ctx *c)
 	struct staging_usage n;
 	const int err = staged_take(c->txn, c->tenant.id, &n);
 
-	return err       ? err
-	       : n.trees ? tree_drop(c->txn, &n.own)
-			 : TALLY_ENOTFOUND;
+	if (err)
+		return err;
+	return n.trees ? tree_drop(c->txn, &n.own) : TALLY_ENOTFOUND;
 }
 
 /* --- commands */

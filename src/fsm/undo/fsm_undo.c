@@ -89,10 +89,11 @@ static int remove_unwanted(
 	err = enter(c, p, i);
 	if (err || (err = fsm_load(c, path, &cur)))
 		return err;
-	return fsm_remove(c, path, &cur,
-	    i->flags & UNDO_IMPLIED         ? FSM_CHANGE_ATTR
-	    : i->kind_now == TALLY_KIND_DIR ? FSM_CHANGE_RMDIR
-					    : FSM_CHANGE_DELETE);
+	if (i->flags & UNDO_IMPLIED)
+		return fsm_remove(c, path, &cur, FSM_CHANGE_ATTR);
+	if (i->kind_now == TALLY_KIND_DIR)
+		return fsm_remove(c, path, &cur, FSM_CHANGE_RMDIR);
+	return fsm_remove(c, path, &cur, FSM_CHANGE_DELETE);
 }
 
 /* The journal receives a tenant with its first entry; see fsm_store. */

@@ -633,14 +633,19 @@ static int on_count_inode(
 	return err;
 }
 
+static unsigned changes_of(const struct undo_item *i)
+{
+	if (undo_is_in_place(i))
+		return 1;
+	/* Adding or removing a name also changes its directory. */
+	return i->kind_now && i->kind_wanted ? 4 : 2;
+}
+
 static int count_item(
     struct undo_plan *p, struct totals *t, const struct undo_item *i)
 {
 	const struct cmd_caller *caller = &p->op.caller;
-	/* Adding or removing a name also changes its directory. */
-	const unsigned changes = undo_is_in_place(i)             ? 1
-				 : i->kind_now && i->kind_wanted ? 4
-								 : 2;
+	const unsigned changes = changes_of(i);
 	uint64_t bytes = changes * (CHANGE_BYTES + 2 * i->key.len +
 				       caller->name.len + caller->node.len);
 	struct fsm_entry cur;

@@ -660,10 +660,14 @@ struct undo_item *undo_find(const struct undo_plan *p, struct tally_bytes key)
 static int select_items(struct selection *s)
 {
 	struct undo_plan *p = s->plan;
-	int err = undo_is_staged(p)  ? select_staged(s)
-		  : p->op.tenant.len ? select_tenant(s, p->scope.tenant)
-				     : select_all_tenants(s);
+	int err;
 
+	if (undo_is_staged(p))
+		err = select_staged(s);
+	else if (p->op.tenant.len)
+		err = select_tenant(s, p->scope.tenant);
+	else
+		err = select_all_tenants(s);
 	if (err || undo_is_refused(p))
 		return err;
 	if (!s->marks.len && p->op.type == CMD_REVERT)

@@ -475,9 +475,12 @@ static void choose_base(struct search *s, size_t site, const struct timeline *t,
 	s->newest = *r;
 	s->choice->revision = last;
 	s->choice->stops_at_time = q->kind == REPO_TIME;
-	s->choice->time_ns = q->kind == REPO_TIME       ? q->time_ns
-			     : q->kind == REPO_REVISION ? 0
-							: r->last_ns;
+	if (q->kind == REPO_TIME)
+		s->choice->time_ns = q->time_ns;
+	else if (q->kind == REPO_REVISION)
+		s->choice->time_ns = 0;
+	else
+		s->choice->time_ns = r->last_ns;
 }
 
 static void search_inventory(
@@ -919,8 +922,10 @@ static int search_lineage(struct search *s)
 	}
 	if (!err && s->is_found && s->query->kind == REPO_NAME)
 		err = check_unreadable(s);
-	if (err || s->query->kind == REPO_NAME)
-		return err ? err : s->is_found ? check_sites(s) : not_found(s);
+	if (err)
+		return err;
+	if (s->query->kind == REPO_NAME)
+		return s->is_found ? check_sites(s) : not_found(s);
 	if (!s->is_found && !s->range_count)
 		err = check_unreadable(s);
 	return err || s->is_found ? err : refuse_point(s);

@@ -176,10 +176,12 @@ static void put_timelines(
 				&l->items[k].timeline, c, s->branch, branch);
 		json_object(d->w, NULL);
 		json_str(d->w, "timeline_id", timeline_name(&s->id).s);
-		json_str(d->w, "state",
-		    timeline_id_eq(&s->id, &live) ? "live"
-		    : is_divergent                ? "rival"
-						  : "superseded");
+		if (timeline_id_eq(&s->id, &live))
+			json_str(d->w, "state", "live");
+		else if (is_divergent)
+			json_str(d->w, "state", "rival");
+		else
+			json_str(d->w, "state", "superseded");
 		json_bool(d->w, "readable", s->is_readable);
 		if (s->is_refused_plaintext)
 			json_bool(d->w, "not_encrypted", true);

@@ -48,7 +48,9 @@ tally_nsec backup_id_time(const char *id)
 	struct tm tm = {0};
 	const time_t s = strptime(id, "%Y%m%dT%H%M%S", &tm) ? timegm(&tm) : 0;
 
-	return s < 0 ? 0 : s < INT64_MAX / NS_PER_S ? s * NS_PER_S : INT64_MAX;
+	if (s < 0)
+		return 0;
+	return s < INT64_MAX / NS_PER_S ? s * NS_PER_S : INT64_MAX;
 }
 
 void backup_id_next(const char *after, tally_nsec now_ns, unsigned rank,
@@ -328,9 +330,11 @@ int manifest_delete(
 {
 	static const char *const files[] = {
 	    DIGEST_FILE, ERROR_FILE, "data", "status"};
-	const size_t count = m->is_base ? 0 : m->is_file ? 4 : 2;
+	const size_t count = m->is_file ? 4 : 2;
 	int err = repo_delete(r, &m->timeline, manifest_name(m).s, msg);
 
+	if (m->is_base)
+		return err;
 	for (size_t i = 0; !err && i < count; i++)
 		err = object_delete(
 		    r->objects, backup_file_name(m->id, files[i]).s, msg);

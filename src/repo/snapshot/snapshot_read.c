@@ -104,13 +104,12 @@ static void point_close(struct recovery_point *point)
 
 int manifest_check_trusted(const struct manifest *m, struct tally_errmsg *msg)
 {
-	return m->is_trusted ? 0
-			     : tally_fail(msg,
-				   m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
-							       : TALLY_EAUTH,
-				   "cannot read %s %s: %s",
-				   m->is_base ? "the base" : "backup", m->id,
-				   m->error.text);
+	if (m->is_trusted)
+		return 0;
+	return tally_fail(msg,
+	    m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH,
+	    "cannot read %s %s: %s", m->is_base ? "the base" : "backup", m->id,
+	    m->error.text);
 }
 
 int snapshot_point_open(struct repo *r, const struct manifest *m,

@@ -302,21 +302,27 @@ static struct tally_bytes take_bytes(
     struct object *o, enum member m, struct tally_buf *out)
 {
 	const struct tally_bytes text = take(o, m);
+	bool is_valid;
 
 	tally_buf_reset(out);
 	if (!text.p)
 		return text;
-	if (*text.p != '"')
+	if (*text.p != '"') {
 		reject(o, m, "must be a string");
-	else if (o->is_base64[m]
-		     ? tally_base64_decode(
-			   tally_bytes(text.p + 1, text.len - 2), out) != 0
-		     : !tally_json_unquote(text, out) || out->err)
+		return tally_bytes_str("");
+	}
+	if (o->is_base64[m])
+		is_valid = !tally_base64_decode(
+		    tally_bytes(text.p + 1, text.len - 2), out);
+	else
+		is_valid = tally_json_unquote(text, out);
+	if (out->err)
+		reject(o, m, "is too long");
+	else if (!is_valid && o->is_base64[m])
+		reject(o, m, "is not valid base64");
+	else if (!is_valid)
 		reject(o, m,
-		    out->err          ? "is too long"
-		    : o->is_base64[m] ? "is not valid base64"
-				      : "has a NUL or an unpaired surrogate; "
-					"use the _base64 form");
+		    "has a NUL or an unpaired surrogate; use the _base64 form");
 	return out->len ? tally_buf_bytes(out) : tally_bytes_str("");
 }
 

@@ -16,7 +16,9 @@
 
 static double clamp(double n)
 {
-	return n > 1e18 ? 1e18 : n > 0 ? n : 0;
+	if (n > 1e18)
+		return 1e18;
+	return n > 0 ? n : 0;
 }
 
 struct units units_count(double n)
