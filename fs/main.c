@@ -160,7 +160,7 @@ static void warn_unreachable(
 static bool check_root(const struct options *opts, struct remote *r,
     struct inode *n, const struct remote_at *root)
 {
-	struct caller c = {.only_looks = true};
+	struct caller c = {.no_wait = true};
 	struct tally_attr attr;
 	int err = remote_stat(r, &c, root, &attr);
 
@@ -215,7 +215,7 @@ static bool check_daemon(struct fs *fs, const struct options *opts,
 		warn_unreachable(opts, err, c.msg.text);
 	} else {
 		is_usable = check_root(opts, r, n, root);
-		c.only_looks = true;
+		c.no_wait = true;
 		fs->is_writer = remote_check_writer(r, &c) == 0;
 	}
 	/* Otherwise the worker takes a slow first handshake for a hung node. */
@@ -316,8 +316,8 @@ static int serve(
 	locks_start(fs->locks);
 	writeback_start(fs->writeback);
 	if (supervisor_generation() > 1) {
-		supervisor_go_on(
-		    se); /* libfuse sends no notifications before */
+		/* libfuse sends no notifications before this. */
+		supervisor_resume(se);
 		ops_restore(fs);
 	} else {
 		tally_log(TALLY_LOG_INFO, "mounted",
@@ -334,7 +334,7 @@ static int serve(
 	fuse_loop_cfg_destroy(loop);
 	ops_set_session(NULL);
 	writeback_stop(fs->writeback);
-	if (supervisor_is_kept())
+	if (supervisor_has_handed_over())
 		_exit(0); /* the service's next process needs the records */
 	locks_stop(fs->locks);
 	trimmer_stop(fs->trimmer);
@@ -349,8 +349,8 @@ static void notify_manager(int fuse_fd)
 {
 	int err;
 
-	if (!supervisor_is_left())
-		supervisor_keep(fuse_fd);
+	if (!supervisor_is_inherited())
+		supervisor_store_fds(fuse_fd);
 	err = notify_send("READY=1");
 	if (err)
 		tally_log(TALLY_LOG_WARN, "cannot notify the service manager",
@@ -389,7 +389,7 @@ static int run_mounted(struct fuse_session *se, struct fs *fs,
 		if (supervisor_serve())
 			err = serve(se, fs, opts);
 		else
-			supervisor_forget();
+			supervisor_remove_fds();
 	}
 	/* libfuse does not unmount what it has not mounted. */
 	if (inherited_fd >= 0 &&
@@ -469,15 +469,15 @@ static int run(struct fs *fs, struct options *opts, int inherited_fd)
 	return err ? opts->failure_status : 0;
 }
 
-/* Return the /dev/fuse descriptor that the service's previous process has left,
- * or -1. A mount that cannot be continued is removed. */
+/* Return the /dev/fuse descriptor inherited from the service's previous
+ * process, or -1. A mount that cannot be resumed is removed. */
 static int inherit_mount(const char *path)
 {
 	char buf[MOUNTS_LINE_MAX];
 	bool is_mounted = find_mount(path, buf);
 	int fd = supervisor_init(is_mounted);
 
-	if (fd < 0 || supervisor_is_left())
+	if (fd < 0 || supervisor_is_inherited())
 		return fd;
 	(void)close(fd);
 	if (is_mounted) {

@@ -122,7 +122,7 @@ void blob_set_base(
 		if (is_replaced && (!h->is_outdated || follows_lock))
 			h->snapshot = shared_buf_ref(old);
 		else
-			h->record->revision = new->attr.revision;
+			h->record->resume_point = new->attr.revision;
 		h->is_outdated = false;
 	}
 	inode_unlock(n);
@@ -1071,7 +1071,7 @@ static bool needs_list(const struct caller *c, const struct handle *h,
 	/* The request also puts the path of a read into the audit trail. */
 	if ((h->flags & O_ACCMODE) != O_WRONLY)
 		return true;
-	if (c->only_looks || inode_is_stale(h->inode))
+	if (c->no_wait || inode_is_stale(h->inode))
 		return true;
 	/* entry_open() has just confirmed a writer's attr with a quorum. */
 	return !b->base || !attr_is_same_version(attr, &b->base->attr);
@@ -1139,11 +1139,11 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		h->keeps_pages =
 		    b->paged_generation == b->generation && !h->snapshot;
 		if (handle_is_writable(h))
-			h->record->revision = 0;
+			h->record->resume_point = 0;
 		else if (h->snapshot)
-			h->record->revision = h->snapshot->attr.revision;
+			h->record->resume_point = h->snapshot->attr.revision;
 		else
-			h->record->revision = b->base->attr.revision;
+			h->record->resume_point = b->base->attr.revision;
 		h->record->unstored = b->is_dirty && handle_is_writable(h);
 		handle_attach(h);
 	}

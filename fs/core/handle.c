@@ -225,9 +225,9 @@ void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
 	h->is_finished = h->is_finished && old == buf;
 	h->keeps_old = h->keeps_old && old == buf;
 	h->snapshot = shared_buf_ref(buf);
-	h->record->revision = buf && !h->at_end && !handle_is_writable(h)
-				  ? buf->attr.revision
-				  : 0;
+	h->record->resume_point = buf && !h->at_end && !handle_is_writable(h)
+				      ? buf->attr.revision
+				      : 0;
 	shared_buf_unref(old);
 }
 

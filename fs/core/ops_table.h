@@ -137,9 +137,9 @@ struct file_ops {
 	int (*release)(struct fs *fs, struct caller *c, struct handle *h);
 	void (*free)(struct handle *h); /* release h->data */
 	/* After a crash: continue where the previous worker stopped. By default
-	 * that requires h->record->revision to be unchanged. */
+	 * that requires h->record->resume_point to be unchanged. */
 	int (*resume)(struct fs *fs, struct caller *c, struct handle *h,
-	    uint64_t revision);
+	    uint64_t resume_point);
 
 	/* Streams use these instead of read. poll returns true if a read would
 	 * not block; otherwise it calls wake, unless NULL, once it may not. */

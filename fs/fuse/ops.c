@@ -339,7 +339,7 @@ void ops_end(struct ops_call *o)
  * one. EINTR would make the caller repeat what may have taken effect. */
 static void reply_while_exiting(fuse_req_t req)
 {
-	if (supervisor_is_kept())
+	if (supervisor_has_handed_over())
 		fuse_reply_none(req);
 	else
 		(void)fuse_reply_err(req, ENOTCONN);

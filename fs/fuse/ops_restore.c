@@ -21,9 +21,9 @@ static struct handle *reopen(
 	    .uid = r->uid,
 	    .gid = r->gid,
 	    .view = r->view,
-	    .only_looks = true,
+	    .no_wait = true,
 	    .by_number = true};
-	uint64_t revision = r->revision;
+	uint64_t point = r->resume_point;
 	struct handle *h;
 	int err;
 
@@ -31,9 +31,9 @@ static struct handle *reopen(
 			       r->flags & ~(O_CREAT | O_EXCL | O_TRUNC), r, &h))
 		return NULL;
 	if (h->ops->resume)
-		err = h->ops->resume(fs, &c, h, revision);
+		err = h->ops->resume(fs, &c, h, point);
 	else
-		err = revision && revision != r->revision ? TALLY_EIO : 0;
+		err = point && point != r->resume_point ? TALLY_EIO : 0;
 	if (err)
 		handle_free(fs, h);
 	return err ? NULL : h;

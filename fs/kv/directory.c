@@ -31,7 +31,7 @@ static int directory_getattr(
 
 	if (!n->row)
 		return entry_getattr(fs, c, n, out);
-	quick.only_looks = true;
+	quick.no_wait = true;
 	quick.has_attr = !remote_is_up(fs->remote);
 	if (entry_get_attr(fs, &quick, n, &attr))
 		attr_cache_last(n, &attr);
@@ -58,7 +58,7 @@ static int directory_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 	attr_cache_last(n, &last);
 	if (!n->row || name || last.xattr_bytes)
 		return entry_getxattr(fs, c, n, name, out);
-	quick.only_looks = true;
+	quick.no_wait = true;
 	if (remote_is_up(fs->remote) &&
 	    entry_getxattr(fs, &quick, n, NULL, out))
 		tally_buf_reset(out);
@@ -92,9 +92,9 @@ static int directory_open(struct fs *fs, struct caller *c, struct handle *h)
 	struct caller quick = *c;
 	int err;
 
-	if (c->only_looks || !remote_is_up(fs->remote))
+	if (c->no_wait || !remote_is_up(fs->remote))
 		return dir_open(fs, c, h);
-	quick.only_looks = true;
+	quick.no_wait = true;
 	err = check_subdir(fs, &quick, h->inode);
 	if (!err || err == TALLY_EAGAIN)
 		return dir_open(fs, c, h);

@@ -599,7 +599,7 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 
 bool entry_must_verify_path(const struct caller *c, const struct inode *n)
 {
-	return entry_is_close_to_open(n) && !c->by_number && !c->only_looks &&
+	return entry_is_close_to_open(n) && !c->by_number && !c->no_wait &&
 	       !inode_is_stale(n);
 }
 
@@ -723,7 +723,7 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 	if ((n->rebinds || n->is_superseded) && !c->by_number)
 		return TALLY_ESTALE;
 	if (handle_is_writable(h) && !n->is_pending && !n->is_removed &&
-	    !c->only_looks)
+	    !c->no_wait)
 		err = verify_name(fs, c, n);
 	if (!err && (h->flags & O_TRUNC))
 		err = entry_drop_setid(fs, c, n);

@@ -86,7 +86,7 @@ static void prefetch(struct fs *fs, const struct caller *c, struct inode *dir,
 	    entry_address(fs, dir, NULL, &at))
 		return;
 	quick = *c;
-	quick.only_looks = true;
+	quick.no_wait = true;
 	page.after = is_first ? "" : name;
 	dir_init(&d);
 	if (!dir_fetch(fs, &quick, &at, &page, &d))

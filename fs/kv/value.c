@@ -228,10 +228,10 @@ static int update(
 	if (follows_barrier)
 		is_optional =
 		    attr_cache_was_current(fs, n, &held, fs->granted_revision);
-	c->only_looks = is_optional;
+	c->no_wait = is_optional;
 	if (is_needed)
 		err = get_open(fs, c, n, &current);
-	c->only_looks = false;
+	c->no_wait = false;
 	if (err && !is_optional)
 		return err;
 	advance(h, position, current);

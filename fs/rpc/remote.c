@@ -275,7 +275,7 @@ static unsigned choose_deadline(struct attempt *a, unsigned wanted_ms)
 	struct remote *r = a->r;
 	const tally_msec silence_ms = silent_since(r);
 
-	if (a->c->only_looks)
+	if (a->c->no_wait)
 		wanted_ms = REMOTE_QUICK_MS;
 	wanted_ms = limit_deadline(r, wanted_ms ? wanted_ms : r->away_ms,
 	    r->outage_ms[a->is_read ? OUTAGE_READ : OUTAGE_WRITE]);
@@ -300,7 +300,7 @@ static bool should_give_up(const struct attempt *a, tally_msec now)
 {
 	const tally_msec since = a->r->outage_ms[OUTAGE_ALL];
 
-	if (a->c->only_looks)
+	if (a->c->no_wait)
 		return !remote_is_up(a->r);
 	if (a->began_in_silence)
 		return is_overdue(a, silent_since(a->r)) ||
@@ -419,7 +419,7 @@ static void record_outcome(
 		    is_refused ? a->began_ms : 0, NULL);
 		if (is_refused)
 			request_poll(a->r);
-	} else if (!a->c->only_looks &&
+	} else if (!a->c->no_wait &&
 		   (err == TALLY_ECONN || err == TALLY_EUNKNOWN)) {
 		set_outage(a->r, OUTAGE_ALL, a->began_ms, response->error.text);
 	}
@@ -572,7 +572,7 @@ bool remote_await_retry(const struct caller *c, int err)
 	struct remote *r = c->waits_for;
 	bool retries;
 
-	if (!r || c->only_looks)
+	if (!r || c->no_wait)
 		return false;
 	if (err != TALLY_EAGAIN && err != TALLY_ENOQUORUM &&
 	    err != TALLY_EUNKNOWN)
@@ -661,7 +661,7 @@ static int write_patiently(struct remote *r, struct caller *c,
 
 static bool is_patient(const struct caller *c, const struct tally_request *call)
 {
-	if (!c->waits_for || c->only_looks || call->once)
+	if (!c->waits_for || c->no_wait || call->once)
 		return false;
 	/* A request with a short deadline has a fallback, or reports health. */
 	return !call->deadline_ms || call->deadline_ms >= REMOTE_AWAY_MS;

@@ -29,7 +29,7 @@
 
 enum {
 	REMOTE_AWAY_MS = 10000,   /* the default deadline */
-	REMOTE_QUICK_MS = 2000,   /* the deadline with caller.only_looks */
+	REMOTE_QUICK_MS = 2000,   /* the deadline with caller.no_wait */
 	REMOTE_LONG_MS = 3600000, /* for operations such as backups */
 	REMOTE_SLOW_MS = 1000,    /* after this, a request counts as slow */
 	REMOTE_TIMEOUT_MAX_S = 3600,

@@ -64,7 +64,7 @@ static struct {
 	struct supervisor_shared *shared;
 	int fd;                /* backs shared */
 	pid_t parent;          /* the supervisor; 0 in the supervisor itself */
-	bool is_left;          /* the mount was inherited */
+	bool is_inherited;     /* the mount was inherited */
 	bool is_stopping;      /* a termination signal was forwarded */
 	bool suspects_request; /* a request may be causing the crashes */
 	_Atomic int clone;     /* this worker's clone of /dev/fuse, or -1 */
@@ -138,7 +138,7 @@ static int supervisor_new_records(void)
 }
 
 /* Whether inherited records have this build's layout. */
-static bool supervisor_is_known(int fd)
+static bool supervisor_has_our_layout(int fd)
 {
 	uint64_t stamp = 0;
 	struct stat st;
@@ -182,13 +182,14 @@ int supervisor_init(bool is_mounted)
 	int fuse = notify_take_fd(supervisor_fuse_name);
 	int records = notify_take_fd(supervisor_records_name);
 
-	state.is_left = is_mounted && fuse >= 0 && supervisor_is_known(records);
-	if (records >= 0 && !state.is_left)
+	state.is_inherited =
+	    is_mounted && fuse >= 0 && supervisor_has_our_layout(records);
+	if (records >= 0 && !state.is_inherited)
 		(void)close(records);
-	if (state.is_left)
-		state.is_left =
+	if (state.is_inherited)
+		state.is_inherited =
 		    supervisor_map(records) && supervisor_can_restart();
-	if (state.is_left)
+	if (state.is_inherited)
 		return fuse;
 	supervisor_fini();
 	if (fuse >= 0)
@@ -208,12 +209,12 @@ int supervisor_init(bool is_mounted)
 	return fuse;
 }
 
-bool supervisor_is_left(void)
+bool supervisor_is_inherited(void)
 {
-	return state.is_left;
+	return state.is_inherited;
 }
 
-void supervisor_keep(int fuse_fd)
+void supervisor_store_fds(int fuse_fd)
 {
 	int err = notify_keep_fd(supervisor_fuse_name, fuse_fd);
 
@@ -225,7 +226,7 @@ void supervisor_keep(int fuse_fd)
 		    F_END);
 }
 
-void supervisor_forget(void)
+void supervisor_remove_fds(void)
 {
 	supervisor_drop(supervisor_fuse_name);
 	supervisor_drop(supervisor_records_name);
@@ -338,7 +339,7 @@ static void supervisor_become_worker(pid_t parent)
 		(void)raise(SIGTERM);
 }
 
-bool supervisor_is_kept(void)
+bool supervisor_has_handed_over(void)
 {
 	const char *most = getenv("FDSTORE"); /* systemd.exec(5) */
 
@@ -376,7 +377,7 @@ bool supervisor_serve(void)
 	} while (
 	    WIFSIGNALED(status) && supervisor_should_restart(status, crashes));
 	if (WIFEXITED(status)) { /* the worker has unmounted */
-		supervisor_forget();
+		supervisor_remove_fds();
 		_exit(WEXITSTATUS(status));
 	}
 	(void)sigprocmask(SIG_SETMASK, &old, NULL);
@@ -388,7 +389,7 @@ uint64_t supervisor_generation(void)
 	return state.shared ? state.shared->generation : 0;
 }
 
-void supervisor_go_on(struct fuse_session *se)
+void supervisor_resume(struct fuse_session *se)
 {
 	struct fuse_out_header resend = {
 	    .len = sizeof(resend), .error = SUPERVISOR_NOTIFY_RESEND};

@@ -62,7 +62,10 @@ struct supervisor_lock {
 struct supervisor_handle {
 	uint64_t fh; /* the kernel's file handle; 0 = unused or incomplete */
 	uint64_t inode;
-	uint64_t revision; /* of the version being read; 0 = none */
+	/* What file_ops.resume continues from; its unit belongs to the type of
+	 * file. It is the revision that a value, blob or watch is read at (0 =
+	 * none), or the position in a log or topic that is at offset 0. */
+	uint64_t resume_point;
 	int32_t flags;
 	uint32_t view; /* of the inode */
 	uint32_t uid;  /* the opener's */
@@ -79,16 +82,17 @@ struct supervisor_handle {
  * previous instance of the service, or -1. */
 int supervisor_init(bool is_mounted);
 void supervisor_fini(void);
-/* Whether the inherited mount can be resumed. It cannot if another version
- * wrote the records, or if its pending requests would never complete. */
-bool supervisor_is_left(void);
+/* Whether supervisor_init inherited a mount that can be resumed. It cannot be
+ * if another version wrote the records, or if its pending requests would never
+ * complete. */
+bool supervisor_is_inherited(void);
 /* Give the device and the records to the service manager, if there is one. */
-void supervisor_keep(int fuse_fd);
+void supervisor_store_fds(int fuse_fd);
 /* Remove them from the service manager after unmounting. */
-void supervisor_forget(void);
+void supervisor_remove_fds(void);
 /* Whether the supervisor has exited while the service manager keeps the mount.
  * The worker must then exit without unmounting. */
-bool supervisor_is_kept(void);
+bool supervisor_has_handed_over(void);
 
 /* --- workers */
 
@@ -103,7 +107,7 @@ bool supervisor_serve(void);
 uint64_t supervisor_generation(void);
 /* In a restarted worker, before reading requests: replay INIT to libfuse and
  * have the kernel resend the unanswered requests. */
-void supervisor_go_on(struct fuse_session *se);
+void supervisor_resume(struct fuse_session *se);
 
 /* Inspect a request that this thread has read, before the next one is read. */
 void supervisor_take_request(int fuse_fd, const void *buf, size_t len);

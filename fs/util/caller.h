@@ -63,7 +63,7 @@ struct caller {
 	struct remote *waits_for;
 	int64_t began_ms; /* monotonic; set with waits_for */
 	bool is_job;      /* runs on a background thread */
-	bool only_looks;  /* do not wait for an unreachable daemon */
+	bool no_wait;     /* do not wait for an unreachable daemon */
 	bool by_number;   /* do not verify the path; see fuse/ops_path.c */
 	bool by_path;     /* the kernel would repeat the call after ESTALE */
 	uint64_t corrections; /* inode_corrections() at the start */

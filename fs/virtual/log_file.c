@@ -120,7 +120,7 @@ static void try_refresh(
 {
 	struct caller quick = *c;
 
-	quick.only_looks = true;
+	quick.no_wait = true;
 	if (remote_is_up(fs->remote))
 		(void)refresh(fs, &quick, n, v);
 }
@@ -162,7 +162,7 @@ static int log_read(struct fs *fs, struct caller *c, struct handle *h,
 		v->size = page.newest - v->base;
 	}
 	v->stable_until_ms = v->at_end ? 0 : tally_clock_mono_ms() + STABLE_MS;
-	h->record->revision = v->base;
+	h->record->resume_point = v->base;
 	unlock_view(v);
 	return err;
 }
@@ -175,7 +175,7 @@ static int log_resume(
 	(void)fs;
 	(void)c;
 	v->size += v->base - base;
-	h->record->revision = v->base = base;
+	h->record->resume_point = v->base = base;
 	unlock_view(v);
 	return 0;
 }
@@ -201,7 +201,7 @@ static int log_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (!err) {
 		v->handles++;
 		v->at_end = false;
-		h->record->revision = v->base;
+		h->record->resume_point = v->base;
 		h->ops = &ops;
 	}
 	unlock_view(v);

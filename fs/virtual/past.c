@@ -391,7 +391,7 @@ static int past_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (handle_is_writable(h))
 		return refuse(c);
 	/* A file that is recovered after a crash has been checked. */
-	if (!c->only_looks && (err = check_readable(fs, c, h->inode)))
+	if (!c->no_wait && (err = check_readable(fs, c, h->inode)))
 		return err;
 	w = tally_new(struct window);
 	(void)pthread_mutex_init(&w->lock, NULL);

@@ -76,7 +76,7 @@ static int dir_getattr(
 	struct stat st;
 
 	quick.identity = CALLER_CHECKED;
-	quick.only_looks = true;
+	quick.no_wait = true;
 	out->attr_ms = 0;
 	if (!err && remote_is_up(fs->remote) &&
 	    !remote_stat(fs->remote, &quick, &at, &attr)) {
@@ -224,7 +224,7 @@ static int topic_open(struct fs *fs, struct caller *c, struct handle *h)
 	(void)pthread_mutex_init(&f->lock, NULL);
 	f->ino = t.attr.ino;
 	line_init(&f->line, remote_max_value(fs->remote) - 1);
-	h->record->revision = f->base = current_base(h->inode, t.begin);
+	h->record->resume_point = f->base = current_base(h->inode, t.begin);
 	h->ops = &topic_file_ops;
 	return 0;
 }
@@ -242,7 +242,7 @@ static int topic_resume(
 
 	(void)fs;
 	(void)c;
-	h->record->revision = f->base = base;
+	h->record->resume_point = f->base = base;
 	return 0;
 }
 

@@ -379,9 +379,9 @@ static int file_getattr(
 		    tree_is_slow(n->row) ? RENDER_SLOW_SIZE : CHECKSUM_SIZE);
 		return err;
 	}
-	quick.only_looks = n->row->render != TREE_BACKUP_ROUTE &&
-			   n->row->render != TREE_LATEST &&
-			   n->row->render != TREE_LABEL;
+	quick.no_wait = n->row->render != TREE_BACKUP_ROUTE &&
+			n->row->render != TREE_LATEST &&
+			n->row->render != TREE_LABEL;
 	text = get_opened(n, c->view);
 	err = text ? 0 : render_get(fs, &quick, n, RENDER_STAT, &text);
 	if (err) /* otherwise it exists, but its size is unknown */

@@ -353,11 +353,11 @@ static int watch_start(
 	*w = (struct watch){.ws = ws,
 	    .revision = from,
 	    .queued = from,
-	    .consumed = &h->record->revision,
+	    .consumed = &h->record->resume_point,
 	    .uid = h->uid,
 	    .gid = h->gid,
 	    .groups = c->groups ? tally_strdup(c->groups) : NULL};
-	h->record->revision = from;
+	h->record->resume_point = from;
 	list_init(&w->readers);
 	tally_buf_init(&w->unread, SIZE_MAX);
 	tally_buf_init(&w->line, EVENT_MAX);
