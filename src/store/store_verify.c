@@ -167,9 +167,9 @@ static int verify_fail(const struct store_file *f, const char *path, int err,
 	    STORE_FORMAT,
 	    f->format > STORE_FORMAT
 		? "use the version that wrote it"
-		: "create a full backup with the version that wrote it, and "
-		  "load that into a new data directory with `tally restore`; "
-		  "see \"Upgrading from 0.10.0\" in OPERATIONS.md");
+		: "it is from 0.10.0 or earlier, and was not changed; run that "
+		  "version again, and upgrade to 0.12.0 first, as the "
+		  "OPERATIONS.md of 0.12.0 describes");
 }
 
 int store_verify(const char *path, bool is_full, struct store_info *out,

@@ -107,7 +107,7 @@ done
 
 echo "a cluster that was restored from an old backup needs no upgrade"
 rm -r restored/data
-expect_status 0 tally restore --from "$top_srcdir/tests/data/backup-0.10.0-plain.tar" -D restored/data
+expect_status 0 tally restore --from "$top_srcdir/tests/data/backup-0.12.0-plain.tar" -D restored/data
 start_daemon "$work/restored"
 cp saved expected
 tally set log - <expected

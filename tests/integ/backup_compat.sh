@@ -1,7 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Full backups that 0.10.0 wrote restore with all of their contents, and older
-# ones are refused. Never regenerate the samples.
+# Backup files of 0.12.0 restore with all of their contents, and those in an older
+# format are refused. Never regenerate the samples: their cluster was restored from
+# 0.10.0, so they have a log format that a new cluster does not write.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
@@ -77,7 +78,7 @@ restore_and_check() {
 }
 
 test_a_plain_backup_restores() {
-	restore_and_check "$samples/backup-0.10.0-plain.tar" "$work/old"
+	restore_and_check "$samples/backup-0.12.0-plain.tar" "$work/old"
 
 	# The restored store can be backed up in the current format and modified.
 	id=$(tally backup new again)
@@ -92,8 +93,8 @@ test_a_plain_backup_restores() {
 
 test_an_encrypted_backup_restores() {
 	(umask 077 && echo 'correct horse battery' >"$work/passphrase")
-	refuses_restore 'encrypted' --from "$samples/backup-0.10.0-encrypted.tar"
-	restore_and_check "$samples/backup-0.10.0-encrypted.tar" "$work/sealed" \
+	refuses_restore 'encrypted' --from "$samples/backup-0.12.0-encrypted.tar"
+	restore_and_check "$samples/backup-0.12.0-encrypted.tar" "$work/sealed" \
 		--passphrase-file "$work/passphrase"
 	stop_daemon
 }

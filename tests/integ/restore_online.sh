@@ -337,7 +337,6 @@ test_a_slow_verification_shows_progress() {
 	wait $client || fail "$(cat verifying)"
 }
 
-# A full 1 MiB was the default limit of 0.10.0.
 test_value_above_the_present_limit_is_restored() {
 	stop_daemon
 	start_archiving 'max_value_size: 1M'

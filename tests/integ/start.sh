@@ -146,8 +146,10 @@ test_corruption() {
 	damage_status=3
 	with_corrupt node.json 'node.json was written by a newer tallyd' \
 		write_json '{"format":2,"node_id":"1"}'
-	with_corrupt state/data.mdb 'format 8 is older .* backup .*tally restore.*Upgrading from' \
+	with_corrupt state/data.mdb 'format 8 is older .* from 0.10.0 .* upgrade to 0.12.0 first' \
 		cp "$top_srcdir/tests/data/store-8.mdb"
+	cmp "$top_srcdir/tests/data/store-8.mdb" "$work/damaged/data/state/data.mdb"
+	diff -r -x data.mdb "$work/one/data" "$work/damaged/data"
 	with_corrupt state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
 		newer_format
 	with_corrupt state/data.mdb 'the store .*data.mdb is corrupt: ' \

@@ -32,8 +32,8 @@ void history_write(void);
 /* Add a file of tests/data as the copied data file of backup id, and save the
  * location. */
 void history_add_file(const char *id, const char *sample);
-#define SAMPLE_FILE "backup-0.10.0-plain.tar"
-#define SAMPLE_ID "20261229T142814Z-000001"
+#define SAMPLE_FILE "backup-0.12.0-plain.tar"
+#define SAMPLE_ID "20270101T040109Z-000001"
 
 /* The following fail the test only for a wrong result. They return all errors,
  * with fix.msg set. Unless they take a query, they use the first replica. */

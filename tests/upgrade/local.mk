@@ -1,6 +1,6 @@
 dist_check_SCRIPTS += %D%/test_frozen.py
-# These build earlier releases, and run only in `contrib/check upgrade`.
-upgrade_tests = %D%/by_backup.sh %D%/test_rolling.py
+# This builds the previous release, and runs only in `contrib/check upgrade`.
+upgrade_tests = %D%/test_rolling.py
 EXTRA_DIST += $(upgrade_tests) %D%/build-commit %D%/freeze.py %D%/frozen.py \
 	%D%/previous-release
 if HAVE_CHECK

@@ -126,7 +126,7 @@ class Rollouts(Load):
 @pytest.fixture
 def previous():
     commit = (HERE / "previous-release").read_text().split()[-1]
-    built = run(HERE / "build-commit", "programs", commit, status=(0, SKIPPED))
+    built = run(HERE / "build-commit", commit, status=(0, SKIPPED))
     if built.status or NO_FUSE:
         pytest.skip(NO_FUSE or built.out.strip())
     return Release("old", built.out.strip())
@@ -251,3 +251,10 @@ def test_forward_back_and_forward_again_under_load(sandbox, previous):
     n1.wait_for_tally("upgrade", "finalize")
     upgrade.progress()
     upgrade.verify()
+
+
+def test_every_setting_of_the_previous_release_is_accepted(sandbox, previous):
+    check = "--check-config", "-D", sandbox.dir / "data", "-s", sandbox.dir / "sock"
+    settings = run(previous.dir / "tallyd", *check).out
+    assert "max_conns" in settings
+    run(BUILD / "tallyd", *check, "-c", sandbox.write("all.yaml", settings))
