@@ -250,9 +250,11 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "dump", .omit = "base|only|no_values", .complete = "k", .run = cli_dump,
         .example = "tally dump app/ >app.jsonl"},
     {.op = "load", .operands = "[FILE]", .max_args = 1, .complete = "f",
-        .run = cli_load, .help = "store a dump, or the JSON output of etcdctl",
+        .run = cli_load, .help = "store a dump, or the keys of etcd or Consul",
         .details = "Reads FILE or standard input. Existing entries with the "
-            "same keys are overwritten, and others are left alone.",
+            "same keys are overwritten, and others are left alone. Also "
+            "accepts the output of `etcdctl get --prefix -w json` and of "
+            "`consul kv export`.",
         .example = "tally load app.jsonl"},
     {.op = "load", .name = "import", .operands = "DIR|TAR [PREFIX]",
         .min_args = 1, .max_args = 2, .complete = "fn", .run = cli_import,

@@ -273,6 +273,13 @@ END
 	tally -t links dump jail/setid | jq -es '.[1].mode == "0755"'
 }
 
+test_the_padding_of_a_piped_archive_is_consumed() {
+	create_tenants padded
+	echo x >small
+	{ tar -b 2048 -cf - small && touch completed; } | tally -t padded import -
+	[ -e completed ] || fail "tar could not write the whole archive"
+}
+
 test_progress_on_a_terminal() {
 	create_tenants progress
 	mkdir tree
@@ -314,6 +321,88 @@ test_etcd_output() {
 	etcdctl put /plain other
 	etcd_get ''
 	refused 1 '"/plain" and "plain" map to the same key' tally -t bad load "$work/etcd.json"
+	expect_empty bad
+}
+
+# The sample is the output of `consul kv export` in Consul 1.7.3.
+test_consul_output() {
+	sample=$top_srcdir/tests/data/consul-export.json
+	create_tenants consul
+	prints "stored 10 entries" tally -t consul load "$sample"
+	sed 's/"value": ""/"value": null/; s|"key": "|&/|' "$sample" >"$work/in"
+	prints "stored 10 entries" piped "$work/in" tally -t consul load
+	tally -t consul dump >"$work/dump"
+	jq -c '.[] | select(.key | endswith("/") | not) | [.key, .value]' "$sample" | sort >"$work/want"
+	jq -c 'select(.type == "file") | [.key, .value_base64 // (.value | @base64)]' "$work/dump" |
+		sort | diff "$work/want" -
+	prints "$(printf '%s user.consul.flags=%s\n' 'file flagged' 18446744073709551615 'dir hollow' 42)" \
+		jq -r '"\(.type) \(.key) \(.xattrs[]? | .name + "=" + .value)"' "$work/dump"
+
+	head -c 524288 "$work/big" >"$work/most"
+	echo "[{\"key\":\"most\",\"flags\":0,\"value\":\"$(base64 -w 0 "$work/most")\"}]" |
+		tally -t consul load
+	tally -t consul get most | cmp - "$work/most"
+
+	(umask 077 && tally -t consul key create --prefix app/ app >"$work/app.key")
+	echo '[{"key":"app/","flags":1,"value":""}]' >"$work/in"
+	expect_status 0 tally --json -k "$work/app.key" load "$work/in"
+	expect_err 'attributes of the top directory were not stored'
+
+	echo '[]' >"$work/in"
+	prints "stored 0 entries" tally -t bad load "$work/in"
+	while IFS='|' read -r key flags value message; do
+		printf '%s{"key":"%s","flags":%s,"value":%s}\n' '[' a 0 null , a.b 0 null \
+			, "$key" "$flags" "$value" >"$work/in"
+		echo ']' >>"$work/in"
+		refused 1 "$message" tally -t bad load "$work/in"
+	done <<'END'
+a/b|0|""|line 3: Consul key "a/b": .*rename or remove "a"
+a/|0|""|cannot also be a directory
+a.b|0|""|occurs twice
+/a|0|""|map to the same key
+b/|0|"eA=="|cannot have a value
+b//c|0|""|relative path
+../b|0|""|relative path
+|0|""|relative path
+b\u0000|0|""|not a valid path
+b|-1|""|not an unsigned integer
+b|0|"?"|not valid base64
+b|0|1|not valid base64
+b|0|"","other":1|must be the output of
+END
+	for lines in 1 3 6 51; do
+		head -n $lines "$sample" >"$work/in"
+		refused 1 truncated tally -t bad load "$work/in"
+	done
+	expect_empty bad
+}
+
+test_load_and_import_never_recommend_each_other() {
+	mkdir inputs
+	n=0
+	for text in '' ' ' '\0' text '[section]' '[1]' '{"a":1}' '\0357\0273\0277[]' \
+		'[{"key":"a","value":"text"}]'; do
+		n=$((n + 1))
+		printf %b "$text" >inputs/$n
+	done
+	gzip <"$golden" >inputs/compressed
+	head -c 5000 "$work/big" >inputs/random
+	tar -cf inputs.tar inputs
+	head -c 300 inputs.tar >inputs/cut
+	for input in inputs/*; do
+		for operand in "$input" -; do
+			expect_status 1 piped "$input" tally -t bad load "$operand"
+			grep -q 'tally import' "$work/err" || continue
+			expect_status 1 piped "$input" tally -t bad import "$operand"
+			! grep 'tally load' "$work/err" || fail "the advice for $input is circular"
+		done
+	done
+	for input in "$golden" "$top_srcdir/tests/data/consul-export.json"; do
+		refused 1 'use .tally load' piped "$input" tally -t bad import -
+	done
+	for input in inputs inputs.tar; do
+		refused 1 'use .tally import' tally -t bad load $input
+	done
 	expect_empty bad
 }
 

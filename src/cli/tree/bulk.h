@@ -35,6 +35,8 @@ int bulk_check_order(const struct cli *c, unsigned local, bool is_input);
 /* Like cli_fail for an entry, whose untrusted name is printed safely. */
 int bulk_fail(
     const struct cli *c, struct tally_bytes name, int err, const char *text);
+/* Open a local file for reading. The caller closes *out. */
+int bulk_open_input(const struct cli *c, const char *path, FILE **out);
 /* Send c->call, a dump request, and pass every record with its text to
  * on_record, which returns an exit status. Fails unless the dump is complete.
  */

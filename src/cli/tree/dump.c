@@ -117,7 +117,7 @@ int bulk_fail(
 }
 
 /* Open a file to read, as tally_file_open does. */
-static int open_input(const struct cli *c, const char *path, FILE **out)
+int bulk_open_input(const struct cli *c, const char *path, FILE **out)
 {
 	struct tally_errmsg msg;
 	int fd;
@@ -243,16 +243,19 @@ static int read_input(struct cli *c, struct loader *l, void *arg)
 {
 	struct input *in = arg;
 	struct tally_errmsg msg;
-	int first, result;
+	int result;
 
 	if (in->start >= 0 && fseeko(in->file, in->start, SEEK_SET))
 		return cli_fail(c, in->name, TALLY_EIO, strerror(errno));
-	first = ungetc(getc(in->file), in->file);
-	if (first == EOF ? ferror(in->file) && errno == EISDIR
-			 : !strchr("{ \t\r\n", first))
+	if (!dump_may_be_next(in->file) && !feof(in->file)) {
+		if (ferror(in->file) && errno != EISDIR)
+			return cli_fail(
+			    c, in->name, TALLY_EIO, strerror(errno));
 		return cli_fail(c, in->name, TALLY_EINVAL,
-		    "this is not a dump; for a directory or a tar archive, use "
-		    "`tally import`");
+		    "this is not a dump, or the JSON of etcd or Consul; "
+		    "decompress it if it is one, or use `tally import` for a "
+		    "directory or a tar archive");
+	}
 	result = dump_read(in->file, loader_add, l, &in->leases, &msg);
 	return result < 0
 		   ? bulk_fail(c, tally_bytes_str(in->name), result, msg.text)
@@ -268,7 +271,7 @@ int cli_load(struct cli *c)
 	struct stat st;
 	int status;
 
-	if (!is_stdin && (status = open_input(c, in.name, &in.file)))
+	if (!is_stdin && (status = bulk_open_input(c, in.name, &in.file)))
 		return status;
 	if (fstat(fileno(in.file), &st) == 0 && S_ISREG(st.st_mode))
 		in.start = ftello(in.file);

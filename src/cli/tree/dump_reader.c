@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Splits the input of `tally load` into JSON values. etcdctl prints all keys as
- * one object, so that object is taken apart as it is read. */
+ * one object, and Consul as one array, so those are taken apart as they are
+ * read. */
 #include <config.h>
 
 #include "cli/tree/dump_reader.h"
@@ -75,7 +76,8 @@ struct reader {
 	void *arg;
 	struct tally_errmsg *msg;
 
-	/* etcd keys without and with a leading slash, each ended by NUL. */
+	/* Keys of etcd or Consul without and with a leading slash, each ended
+	 * by NUL. */
 	FILE *keys[2];
 	uint64_t leases;
 };
@@ -173,6 +175,70 @@ static bool text_is(const struct reader *r, const char *text)
 	return tally_bytes_eq(tally_buf_bytes(&r->text), tally_bytes_str(text));
 }
 
+/* --- The keys of other stores, which lose a leading slash */
+
+/* Begin their output, which must not interrupt a dump. */
+static int foreign_begin(struct reader *r)
+{
+	r->sequence.records++;
+	return dump_sequence_end(&r->sequence, r->msg);
+}
+
+/* Put the key that was just decoded before the message in r->msg. */
+static int foreign_refuse(struct reader *r, const char *store)
+{
+	const struct tally_buf *key = &r->decoder.key;
+
+	tally_fail_prefix(r->msg, "%s key \"%.*s\"", store,
+	    (int)(key->len < 100 ? key->len : 100),
+	    key->len ? (const char *)key->p : "");
+	return TALLY_EINVAL;
+}
+
+static int foreign_remember(
+    struct reader *r, bool had_slash, struct tally_bytes key)
+{
+	FILE **f = &r->keys[had_slash];
+
+	if ((!*f && !(*f = tmpfile())) ||
+	    fwrite(key.p, 1, key.len, *f) != key.len || putc(0, *f) == EOF)
+		return tally_fail(r->msg, TALLY_EIO,
+		    "cannot write a temporary file: %s", strerror(errno));
+	return 0;
+}
+
+static bool foreign_recall(FILE *f, char key[TALLY_PATH_MAX + 1])
+{
+	for (int i = 0, c; i <= TALLY_PATH_MAX && (c = getc(f)) != EOF; i++)
+		if (!(key[i] = (char)c))
+			return true;
+	return false;
+}
+
+/* Fail if both "/a" and "a" exist. Both stores sort their keys, so merging the
+ * two lists finds such a pair. */
+static int foreign_check_distinct(struct reader *r)
+{
+	char keys[2][TALLY_PATH_MAX + 1];
+	bool has_more = true;
+
+	for (int i = 0; i < 2; i++)
+		has_more = has_more && r->keys[i] &&
+			   !fseek(r->keys[i], 0, SEEK_SET) &&
+			   foreign_recall(r->keys[i], keys[i]);
+	while (has_more) {
+		const int order = strcmp(keys[0], keys[1]);
+
+		if (!order)
+			return tally_fail(r->msg, TALLY_EINVAL,
+			    "the keys \"/%s\" and \"%s\" map to the same "
+			    "key; remove one of them",
+			    keys[0], keys[0]);
+		has_more = foreign_recall(r->keys[order > 0], keys[order > 0]);
+	}
+	return 0;
+}
+
 /* --- etcd (RangeResponse in etcd's rpc.proto) */
 
 /* Decode a base64 member of the pair in r->text. Absent means empty. */
@@ -194,50 +260,6 @@ static int etcd_member(
 	return 0;
 }
 
-static int etcd_remember(
-    struct reader *r, bool had_slash, struct tally_bytes key)
-{
-	FILE **f = &r->keys[had_slash];
-
-	if ((!*f && !(*f = tmpfile())) ||
-	    fwrite(key.p, 1, key.len, *f) != key.len || putc(0, *f) == EOF)
-		return tally_fail(r->msg, TALLY_EIO,
-		    "cannot write a temporary file: %s", strerror(errno));
-	return 0;
-}
-
-static bool etcd_recall(FILE *f, char key[TALLY_PATH_MAX + 1])
-{
-	for (int i = 0, c; i <= TALLY_PATH_MAX && (c = getc(f)) != EOF; i++)
-		if (!(key[i] = (char)c))
-			return true;
-	return false;
-}
-
-/* Fail if both "/a" and "a" exist. etcdctl sorts its output, so merging the two
- * lists finds such a pair. */
-static int etcd_check_distinct(struct reader *r)
-{
-	char keys[2][TALLY_PATH_MAX + 1];
-	bool has_more = true;
-
-	for (int i = 0; i < 2; i++)
-		has_more = has_more && r->keys[i] &&
-			   !fseek(r->keys[i], 0, SEEK_SET) &&
-			   etcd_recall(r->keys[i], keys[i]);
-	while (has_more) {
-		const int order = strcmp(keys[0], keys[1]);
-
-		if (!order)
-			return tally_fail(r->msg, TALLY_EINVAL,
-			    "the etcd keys \"/%s\" and \"%s\" map to the same "
-			    "key; remove one of them",
-			    keys[0], keys[0]);
-		has_more = etcd_recall(r->keys[order > 0], keys[order > 0]);
-	}
-	return 0;
-}
-
 static int etcd_pair(struct reader *r)
 {
 	struct dump_decoder *d = &r->decoder;
@@ -256,15 +278,11 @@ static int etcd_pair(struct reader *r)
 	record.key = has_slash ? tally_bytes(d->key.p + 1, d->key.len - 1)
 			       : tally_buf_bytes(&d->key);
 	record.value = tally_buf_bytes(&d->value);
-	if (dump_check_key(record.key, r->msg)) {
-		tally_fail_prefix(r->msg, "etcd key \"%.*s\"",
-		    (int)(d->key.len < 100 ? d->key.len : 100),
-		    d->key.len ? (const char *)d->key.p : "");
-		return TALLY_EINVAL;
-	}
+	if (dump_check_key(record.key, r->msg))
+		return foreign_refuse(r, "etcd");
 	r->leases +=
 	    !tally_json_find(tally_buf_bytes(&r->text), "lease", d->scratch);
-	err = etcd_remember(r, has_slash, record.key);
+	err = foreign_remember(r, has_slash, record.key);
 	return err ? err : r->on_record(&record, r->arg);
 }
 
@@ -285,11 +303,8 @@ static int etcd_pairs(struct reader *r)
 /* Read the rest of a response, whose first member's name is in r->text. */
 static int etcd_response(struct reader *r)
 {
-	int err = r->sequence.is_open || r->sequence.blob_left
-		      ? dump_sequence_end(&r->sequence, r->msg)
-		      : 0;
+	int err = foreign_begin(r);
 
-	r->sequence.records++;
 	while (!err) {
 		const bool is_more = text_is(r, "\"more\"");
 
@@ -310,7 +325,183 @@ static int etcd_response(struct reader *r)
 	return err;
 }
 
+/* --- Consul: [{"key": TEXT, "flags": NUMBER, "value": BASE64}, ...] */
+
+#define CONSUL_FLAGS_XATTR "user.consul.flags"
+
+/* The JSON text of the members of one element. */
+struct consul_pair {
+	struct tally_bytes key, flags, value;
+};
+
+/* Consul sorts its keys, so an earlier key that is a prefix of the next one is
+ * also a prefix of the previous one. */
+struct consul_order {
+	uint8_t previous[TALLY_PATH_MAX + 2]; /* with a slash at each end */
+	size_t len;
+	bool ends_key[TALLY_PATH_MAX +
+		      2]; /* an earlier key ends with this byte */
+};
+
+/* All three members are required: in some other array of keys and values, text
+ * would be mistaken for base64. */
+static int consul_split(struct reader *r, struct consul_pair *out)
+{
+	struct tally_json_iter it = {.rest = tally_buf_bytes(&r->text)};
+	size_t members = 0;
+
+	for (; *r->text.p == '{' && tally_json_next(&it); members++) {
+		if (tally_bytes_eq(it.name, tally_bytes_str("\"key\"")))
+			out->key = it.value;
+		else if (tally_bytes_eq(it.name, tally_bytes_str("\"flags\"")))
+			out->flags = it.value;
+		else if (tally_bytes_eq(it.name, tally_bytes_str("\"value\"")))
+			out->value = it.value;
+	}
+	if (members == 3 && out->key.p && out->flags.p && out->value.p)
+		return 0;
+	(void)tally_fail(r->msg, TALLY_EINVAL,
+	    "an array must be the output of `consul kv export`, with exactly "
+	    "\"key\", \"flags\" and \"value\" in each element; for an array of "
+	    "dump records, use `jq -c '.[]' FILE | tally load`");
+	return TALLY_EINVAL;
+}
+
+static int consul_value(struct reader *r, struct tally_bytes text)
+{
+	struct dump_decoder *d = &r->decoder;
+
+	tally_buf_reset(&d->value);
+	if (tally_bytes_eq(text, tally_bytes_str("null")))
+		return 0;
+	if (*text.p != '"' ||
+	    tally_base64_decode(
+		tally_bytes(text.p + 1, text.len - 2), &d->value))
+		return tally_fail(r->msg, TALLY_EINVAL, "the value is %s",
+		    d->value.err ? "too long" : "not valid base64");
+	return 0;
+}
+
+static int consul_flags(struct reader *r, struct tally_bytes text)
+{
+	int err;
+
+	tally_buf_reset(&r->decoder.xattrs);
+	for (size_t i = 0; i < text.len; i++)
+		if (text.p[i] < '0' || text.p[i] > '9')
+			return tally_fail(r->msg, TALLY_EINVAL,
+			    "the flags are not an unsigned integer");
+	if (tally_bytes_eq(text, tally_bytes_str("0")))
+		return 0;
+	err = entry_xattr_set(tally_bytes(NULL, 0),
+	    tally_bytes_str(CONSUL_FLAGS_XATTR), text, &r->decoder.xattrs);
+	if (err)
+		return tally_fail(r->msg, err, "cannot store the flags: %s",
+		    tally_err_text(err));
+	return 0;
+}
+
+/* Refuse the decoded key, which is valid, if it cannot exist together with an
+ * earlier one. A file is thus refused before any of it is stored. */
+static int consul_check_order(struct reader *r, struct consul_order *o)
+{
+	const struct tally_bytes key = tally_buf_bytes(&r->decoder.key);
+	size_t n = 0;
+
+	while (n < key.len && n < o->len && key.p[n] == o->previous[n]) {
+		if (!o->ends_key[n++])
+			continue;
+		if (n == key.len)
+			return tally_fail(r->msg, TALLY_EINVAL,
+			    "it occurs twice, as happens if names are not "
+			    "UTF-8; rename one of them");
+		if (key.p[n] == '/')
+			return tally_fail(r->msg, TALLY_EINVAL,
+			    "a key cannot also be a directory; rename or "
+			    "remove \"%.*s\"",
+			    (int)n, (const char *)key.p);
+	}
+	for (; n < key.len; n++) {
+		o->previous[n] = key.p[n];
+		o->ends_key[n] = false;
+	}
+	o->len = key.len;
+	o->ends_key[key.len - 1] = true;
+	return 0;
+}
+
+/* Convert p to a record, whose strings are in r->decoder. */
+static int consul_decode(
+    struct reader *r, const struct consul_pair *p, struct dump_record *out)
+{
+	struct dump_decoder *d = &r->decoder;
+	int err;
+
+	tally_buf_reset(&d->key);
+	if (*p->key.p != '"' || !tally_json_unquote(p->key, &d->key) ||
+	    d->key.err)
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "the name is not a valid path; rename or remove it");
+	if ((err = consul_value(r, p->value)) ||
+	    (err = consul_flags(r, p->flags)))
+		return err;
+	*out = (struct dump_record){.space = TALLY_SPACE_KEYS,
+	    .kind = TALLY_KIND_FILE,
+	    .key = tally_buf_bytes(&d->key),
+	    .value = tally_buf_bytes(&d->value),
+	    .xattrs = tally_buf_bytes(&d->xattrs)};
+	if (out->key.len && *out->key.p == '/')
+		out->key = tally_bytes(out->key.p + 1, out->key.len - 1);
+	if (out->key.len && out->key.p[out->key.len - 1] == '/') {
+		out->kind = TALLY_KIND_DIR;
+		out->key.len--;
+	}
+	if (out->kind == TALLY_KIND_DIR && out->value.len)
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "a directory cannot have a value; move that to a key "
+		    "without a final slash");
+	return dump_check_key(out->key, r->msg);
+}
+
+static int consul_element(struct reader *r, struct consul_order *order)
+{
+	struct dump_record record = {0};
+	struct consul_pair pair = {0};
+	int err;
+
+	(void)peek(r);
+	r->first_line = r->line;
+	if ((err = read_valid_value(r)) || (err = consul_split(r, &pair)))
+		return err;
+	if (consul_decode(r, &pair, &record) || consul_check_order(r, order))
+		return foreign_refuse(r, "Consul");
+	if (record.kind == TALLY_KIND_FILE)
+		err = foreign_remember(r, *r->decoder.key.p == '/', record.key);
+	return err ? err : r->on_record(&record, r->arg);
+}
+
+/* Read the rest of an export, after its opening bracket. */
+static int consul_export(struct reader *r)
+{
+	struct consul_order order = {0};
+	int err = foreign_begin(r);
+
+	if (err || accept_char(r, ']'))
+		return err;
+	do
+		err = consul_element(r, &order);
+	while (!err && accept_char(r, ','));
+	return err || accept_char(r, ']') ? err : syntax_error(r);
+}
+
 /* --- Dumps */
+
+bool dump_may_be_next(FILE *in)
+{
+	const int first = ungetc(getc(in), in);
+
+	return first > 0 && strchr("{[ \t\r\n", first);
+}
 
 static int read_object(struct reader *r)
 {
@@ -357,7 +548,8 @@ int dump_read(FILE *in, dump_record_fn on_record, void *arg,
 	dump_decoder_init(&r.decoder);
 	while (!err && peek(&r) != EOF) {
 		r.first_line = r.line;
-		err = read_object(&r);
+		err =
+		    accept_char(&r, '[') ? consul_export(&r) : read_object(&r);
 	}
 	if (err < 0)
 		tally_fail_prefix(msg, "line %" PRIu64, r.first_line);
@@ -365,7 +557,7 @@ int dump_read(FILE *in, dump_record_fn on_record, void *arg,
 		err = ferror(in) ? syntax_error(&r)
 				 : dump_sequence_end(&r.sequence, msg);
 	if (!err)
-		err = etcd_check_distinct(&r);
+		err = foreign_check_distinct(&r);
 	for (int i = 0; i < 2; i++)
 		if (r.keys[i])
 			(void)fclose(r.keys[i]);

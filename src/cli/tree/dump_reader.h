@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Reads a dump, or the output of `etcdctl get -w json`, in bounded memory.
+ * Reads a dump, or the output of `etcdctl get -w json` or `consul kv export`,
+ * in bounded memory.
  */
 #ifndef TALLY_CLI_DUMP_READER_H
 #define TALLY_CLI_DUMP_READER_H
@@ -35,6 +36,11 @@ typedef int (*dump_record_fn)(const struct dump_record *r, void *arg);
  * keys whose lease was dropped. */
 int dump_read(FILE *in, dump_record_fn on_record, void *arg,
     uint64_t *out_leases, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Whether the next byte of in, which is not consumed, can begin the input of
+ * dump_read. `tally import` recommends `tally load` only if so, and the reverse
+ * only if not, so they never refer to each other for the same input. */
+bool dump_may_be_next(FILE *in);
 
 /* Advice for input of the form {"KEY": VALUE, ...}. */
 #define DUMP_FLAT_ADVICE                                                       \

@@ -258,7 +258,7 @@ static int add_member(struct import *im, struct archive_entry *e)
 		   : loader_add(&r, im->loader);
 }
 
-static int open_input(struct import *im)
+static int open_input(struct import *im, FILE *file)
 {
 	struct archive *a = im->archive = im->is_directory
 					      ? libarchive.read_disk_new()
@@ -277,7 +277,7 @@ static int open_input(struct import *im)
 	(void)libarchive.read_support_filter_bzip2(a);
 	(void)libarchive.read_support_filter_xz(a);
 	(void)libarchive.read_support_filter_zstd(a);
-	return libarchive.read_open_filename(a, im->path, READ_BYTES);
+	return libarchive.read_open_FILE(a, file);
 }
 
 static int read_members(struct cli *c, struct loader *l, void *arg)
@@ -286,20 +286,29 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 	const struct tally_bytes input =
 	    tally_bytes_str(im->path ? im->path : "standard input");
 	struct archive_entry *e;
+	FILE *file = stdin;
+	bool may_be_dump;
 	int status, rc;
 
-	(void)c;
+	if (im->path && !im->is_directory &&
+	    (status = bulk_open_input(c, im->path, &file)))
+		return status;
+	may_be_dump = !im->is_directory && dump_may_be_next(file);
 	im->loader = l;
 	im->name = input;
-	if (open_input(im) == ARCHIVE_OK)
+	if (open_input(im, file) == ARCHIVE_OK)
 		status = CLI_DONE;
-	else if (libarchive.error_number(im->archive) == EILSEQ)
+	else if (libarchive.error_number(im->archive) != EILSEQ)
+		status = fail_archive(im);
+	else if (may_be_dump)
 		status =
 		    refuse(im, "this is not a tar archive; use `tally load` "
-			       "for a dump, or `tally cp` for one "
-			       "file; " DUMP_FLAT_ADVICE);
+			       "for a dump or the JSON of etcd or Consul, or "
+			       "`tally cp` for one file; " DUMP_FLAT_ADVICE);
 	else
-		status = fail_archive(im);
+		status =
+		    refuse(im, "this is not a tar archive; use `tally cp` for "
+			       "one file, and decompress a dump first");
 	while (!status && (rc = libarchive.read_next_header(im->archive, &e)) !=
 			      ARCHIVE_EOF) {
 		/* A name that the C locale cannot represent is passed on
@@ -316,6 +325,12 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 			status = fail_archive(im);
 	}
 	(void)libarchive.read_free(im->archive);
+	/* Consume the padding in a pipe, or tar would fail with SIGPIPE. */
+	if (!status && !im->is_directory && ftello(file) < 0)
+		while (fread(im->block, 1, READ_BYTES, file))
+			continue;
+	if (file != stdin)
+		(void)fclose(file);
 	return status;
 }
 

@@ -292,7 +292,12 @@ static int store_top(struct loader *l, const struct dump_record *r)
 		    l->cli, r->key, err, failure_text(l->cli, err));
 	}
 	status = loader_check_private(l->cli, r, "cannot be changed by you");
-	if (!status && !l->cli->given[CLI_JSON])
+	if (!status && r->xattrs.len)
+		(void)fputs("tally: warning: the extended attributes of the "
+			    "top directory were not stored, because you may "
+			    "not change it\n",
+		    stderr);
+	if (!status && r->has && !l->cli->given[CLI_JSON])
 		(void)fputs(
 		    "tally: warning: the top directory retains its owner "
 		    "and mode, because you may not change them\n",
