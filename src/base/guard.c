@@ -36,7 +36,7 @@ enum {
 };
 
 /* What other users control of a path. Each path is empty if there is none. */
-struct territory {
+struct path_exposure {
 	/* The outermost directory that they can change. */
 	struct tally_path path;
 	/* Of the outermost directory that root does not own. */
@@ -101,30 +101,30 @@ static bool is_shared(const struct stat *st)
 }
 
 /* Note that another user can replace the entry at path. */
-static void add_parent(struct territory *t, const struct tally_path *path,
+static void add_parent(struct path_exposure *e, const struct tally_path *path,
     const struct stat *parent)
 {
 	if (is_shared(parent))
-		t->shared = parent_of(path);
-	if (!*t->path.s)
-		t->path = parent_of(path);
+		e->shared = parent_of(path);
+	if (!*e->path.s)
+		e->path = parent_of(path);
 }
 
 /* In the last directory, every name matters. */
-static void add_last(
-    struct territory *t, const struct tally_path *path, const struct stat *st)
+static void add_last(struct path_exposure *e, const struct tally_path *path,
+    const struct stat *st)
 {
 	if (is_shared(st))
-		t->shared = *path;
-	if (*t->path.s || !S_ISDIR(st->st_mode))
+		e->shared = *path;
+	if (*e->path.s || !S_ISDIR(st->st_mode))
 		return;
 	if (st->st_uid || is_shared(st))
-		t->path = *path;
+		e->path = *path;
 }
 
 /* Follow the absolute path as far as it exists. */
-static int find_territory(
-    struct tally_path *path, struct territory *out, struct tally_errmsg *msg)
+static int find_exposure(struct tally_path *path, struct path_exposure *out,
+    struct tally_errmsg *msg)
 {
 	const struct stat ours = {.st_mode = S_IFDIR};
 	struct stat parent = ours;
@@ -180,22 +180,22 @@ static bool mount_without_links(const char *dir)
 	       chdir(cwd.s) == 0;
 }
 
-static int act_as_owner(const struct territory *t, struct tally_errmsg *msg)
+static int act_as_owner(const struct path_exposure *e, struct tally_errmsg *msg)
 {
-	const uid_t owner = t->st.st_uid;
+	const uid_t owner = e->st.st_uid;
 	int fd = -1;
 
 	(void)setgroups(0, NULL);
-	(void)setfsgid(t->st.st_gid);
+	(void)setfsgid(e->st.st_gid);
 	(void)setfsuid(owner);
 	if ((uid_t)setfsuid(owner) == owner)
-		fd = open(t->path.s, O_PATH | O_CLOEXEC);
+		fd = open(e->path.s, O_PATH | O_CLOEXEC);
 	if (fd < 0)
 		return tally_fail(msg, TALLY_EPERM,
 		    "%s belongs to user %u, who cannot reach it by that path; "
 		    "to work there safely, root needs CAP_SYS_ADMIN and Linux "
 		    "5.12. Move the directory, or run this as that user",
-		    t->path.s, (unsigned)owner);
+		    e->path.s, (unsigned)owner);
 	(void)close(fd);
 	return 0;
 }
@@ -212,7 +212,7 @@ int guard_path(
     const char *path, enum guard_level level, struct tally_errmsg *msg)
 {
 	struct tally_path cwd = {""}, absolute;
-	struct territory t = {0};
+	struct path_exposure e = {0};
 	int err;
 
 	if (geteuid() != 0 || !*path)
@@ -220,16 +220,16 @@ int guard_path(
 	if (*path != '/' && !getcwd(cwd.s, sizeof(cwd.s)))
 		return tally_fail_errno(msg, "resolve", path);
 	err = tally_file_join(cwd.s, path, &absolute, msg);
-	if (err || (err = find_territory(&absolute, &t, msg)))
+	if (err || (err = find_exposure(&absolute, &e, msg)))
 		return err;
-	if (t.is_unclaimed && level != GUARD_IF_POSSIBLE)
+	if (e.is_unclaimed && level != GUARD_IF_POSSIBLE)
 		return tally_fail(
 		    msg, TALLY_ENOTFOUND, "%s does not exist", path);
-	if (*t.shared.s && level == GUARD_UNSHARED)
-		return fail_shared(t.shared.s, msg);
-	if (!*t.path.s || mount_without_links(t.path.s))
+	if (*e.shared.s && level == GUARD_UNSHARED)
+		return fail_shared(e.shared.s, msg);
+	if (!*e.path.s || mount_without_links(e.path.s))
 		return 0;
-	if (t.st.st_uid)
-		return act_as_owner(&t, msg);
-	return level == GUARD_IF_POSSIBLE ? 0 : fail_shared(t.path.s, msg);
+	if (e.st.st_uid)
+		return act_as_owner(&e, msg);
+	return level == GUARD_IF_POSSIBLE ? 0 : fail_shared(e.path.s, msg);
 }
