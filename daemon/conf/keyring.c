@@ -203,8 +203,8 @@ static bool is_own_writable_file(const struct stat *st)
 	       st->st_uid == geteuid();
 }
 
-/* Replace a regular, writable file, preserving its group and mode. Several
- * nodes may share it. */
+/* Replace a regular, writable file. Several nodes may share it through its
+ * group, which can read the new file only if it could read the old one. */
 static bool replace_file(const char *path, struct tally_bytes data)
 {
 	struct tally_new_file d;
@@ -213,11 +213,9 @@ static bool replace_file(const char *path, struct tally_bytes data)
 
 	if (lstat(path, &st) < 0 || !is_own_writable_file(&st))
 		return false;
-	if (tally_new_file_open(NULL, path, 0, &d, NULL))
+	if (tally_new_file_open_output(path, 0640, &d, NULL))
 		return false;
-	ok = fchown(d.fd, (uid_t)-1, st.st_gid) == 0 &&
-	     fchmod(d.fd, st.st_mode & 0777) == 0 &&
-	     !tally_file_write(d.fd, data) && !tally_new_file_commit(&d, NULL);
+	ok = !tally_file_write(d.fd, data) && !tally_new_file_commit(&d, NULL);
 	tally_new_file_discard(&d);
 	return ok;
 }

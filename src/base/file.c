@@ -39,6 +39,7 @@ enum { TREE_DEPTH_MAX = 512 };
 enum { LEASE_BREAK_MS = 60000, LEASE_POLL_MS = 10 };
 
 #define ACL_XATTR "system.posix_acl_access"
+#define DEFAULT_ACL_XATTR "system.posix_acl_default"
 
 /* A resolved name. */
 struct place {
@@ -218,12 +219,12 @@ static int place_expand(struct place *p, int link_fd, struct tally_errmsg *msg)
 	return place_walk(NULL, p, p->path.s + kept, 0, msg);
 }
 
-/* A link from the store may belong to root, but a publisher chose it. */
-static bool is_published_link(int link_fd)
+/* A link or FIFO from the store may be root's, but a publisher chose it. */
+static bool is_published(int fd)
 {
 	char path[32];
 
-	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", link_fd);
+	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
 	return getxattr(path, TALLY_FILE_MIRROR_MARK, NULL, 0) >= 0 ||
 	       getxattr(path, TALLY_FILE_STORE_MARK, NULL, 0) >= 0;
 }
@@ -250,10 +251,14 @@ static int place_follow(struct place *p, struct tally_errmsg *msg)
 
 		if (fd < 0)
 			break;
-		if (fstat(fd, &st) < 0 || !S_ISLNK(st.st_mode))
+		if (fstat(fd, &st) < 0)
+			err = tally_fail_errno(msg, "examine", p->path.s);
+		else if (S_ISFIFO(st.st_mode) && is_published(fd))
+			err = check_untrusted(&st, 0, p->path.s, msg);
+		else if (!S_ISLNK(st.st_mode))
 			is_link = false;
 		else if (!tally_file_is_trusted(p->parent_fd, &st) ||
-			 is_published_link(fd))
+			 is_published(fd))
 			err = tally_fail(msg, TALLY_EPERM,
 			    TALLY_FILE_LINK_REFUSAL, p->path.s);
 		else if (is_in_proc(fd))
@@ -743,12 +748,21 @@ static bool means_no_acl(int error)
 	return error == ENODATA || error == ENOTSUP;
 }
 
+int tally_file_has_acl(const char *path)
+{
+	if (lgetxattr(path, ACL_XATTR, NULL, 0) >= 0)
+		return 1;
+	if (means_no_acl(errno) &&
+	    lgetxattr(path, DEFAULT_ACL_XATTR, NULL, 0) >= 0)
+		return 1;
+	return means_no_acl(errno) || errno == ENOENT ? 0 : -1;
+}
+
 int tally_file_drop_acls(int fd, const char *path, struct tally_errmsg *msg)
 {
 	if (fremovexattr(fd, ACL_XATTR) < 0 && !means_no_acl(errno))
 		return tally_fail_errno(msg, "remove the ACL of", path);
-	if (fremovexattr(fd, "system.posix_acl_default") < 0 &&
-	    !means_no_acl(errno))
+	if (fremovexattr(fd, DEFAULT_ACL_XATTR) < 0 && !means_no_acl(errno))
 		return tally_fail_errno(msg, "remove the default ACL of", path);
 	return 0;
 }
@@ -857,114 +871,59 @@ int tally_new_file_open(const struct tally_dir *dir, const char *name,
 	return err;
 }
 
-static bool owns_directory(const struct place *p, const struct stat *file)
+/* Refuse to replace old with d if that would lose an owner or an ACL. Nothing
+ * is passed on, so a user who exchanges the file meanwhile gains nothing. */
+static int check_replaceable(const struct stat *old,
+    const struct tally_new_file *d, struct tally_errmsg *msg)
 {
-	struct stat dir;
+	const char *path = d->path.s;
+	const bool group_matters =
+	    (old->st_mode & S_IRWXG) >> 3 != (old->st_mode & S_IRWXO);
+	const int has_acl = tally_file_has_acl(path);
+	struct stat new;
 
-	return fstat(p->parent_fd, &dir) == 0 && dir.st_uid == file->st_uid;
-}
-
-/* Another user can rename a trusted user's file into a sticky directory, after
- * it has inherited an ACL or a group from that user's own. */
-static bool is_in_sticky_directory(const struct place *p)
-{
-	struct stat dir;
-
-	return fstat(p->parent_fd, &dir) < 0 || dir.st_mode & S_ISVTX;
-}
-
-/* Give fd the ACL of the file that it replaces. The group bits of that file's
- * mode are the ACL's mask, and need not apply to its group (acl(5)). */
-static int copy_acl(const struct place *p, int fd, struct tally_errmsg *msg)
-{
-	char acl[4096];
-	ssize_t len;
-	int old_fd, err = tally_file_drop_acls(fd, p->path.s, msg);
-
-	if (err)
-		return err;
-	old_fd = place_open_leaf(p, O_RDONLY | O_NONBLOCK);
-	if (old_fd < 0)
-		return tally_fail_errno(msg, "read the ACL of", p->path.s);
-	len = fgetxattr(old_fd, ACL_XATTR, acl, sizeof(acl));
-	if (len < 0 && !means_no_acl(errno))
-		err = tally_fail_errno(msg, "read the ACL of", p->path.s);
-	if (len > 0 && fsetxattr(fd, ACL_XATTR, acl, (size_t)len, 0) < 0)
-		err = tally_fail_errno(msg, "retain the ACL of", p->path.s);
-	(void)close(old_fd);
-	return err;
-}
-
-/* Return true if the replacement of old, which is not in a sticky directory,
- * takes over its ACL. A secret does so only if old was prepared for one;
- * otherwise its mode is narrowed, and it must stay closed until then. */
-static bool retains_acl(const struct stat *old, bool is_private)
-{
-	return !is_private || !(old->st_mode & S_IROTH);
-}
-
-/* Give fd the owner of old, which needs root, and its group, which needs a
- * member. Returns false if fd has another group. */
-static bool copy_owner(int fd, const struct stat *old)
-{
-	struct stat st;
-
-	if (fchown(fd, old->st_uid, old->st_gid) == 0 ||
-	    fchown(fd, (uid_t)-1, old->st_gid) == 0)
-		return true;
-	return fstat(fd, &st) == 0 && st.st_gid == old->st_gid;
-}
-
-/* Return the mode in which the group has the rights of everyone else. */
-static mode_t without_group_rights(mode_t mode)
-{
-	return (mode & ~(mode_t)S_IRWXG) | (mode & S_IRWXO) << 3;
+	if (has_acl < 0 || fstat(d->fd, &new) < 0)
+		return tally_fail_errno(msg, "examine", path);
+	if (old->st_uid != new.st_uid)
+		return tally_fail(msg, TALLY_EEXIST, "%s belongs to user %u",
+		    path, old->st_uid);
+	if (has_acl)
+		return tally_fail(msg, TALLY_EEXIST, "%s has an ACL", path);
+	if (old->st_gid != new.st_gid && group_matters)
+		return tally_fail(msg, TALLY_EEXIST, "%s belongs to group %u",
+		    path, old->st_gid);
+	return 0;
 }
 
 /* Open the output at which place_follow has stopped. */
-static int output_open(const struct place *p, bool is_private,
+static int output_open(const struct place *p, mode_t mode,
     struct tally_new_file *d, struct tally_errmsg *msg)
 {
-	const bool is_sticky = is_in_sticky_directory(p);
 	struct stat old;
-	bool is_trusted, has_group;
+	const bool exists = place_stat(p, &old);
 	int err;
 
-	if (!place_stat(p, &old))
-		return new_file_create(p, d, msg);
-	if (S_ISDIR(old.st_mode)) {
-		errno = EISDIR;
-		return tally_fail_errno(msg, "open", p->path.s);
-	}
-	is_trusted = tally_file_is_trusted(p->parent_fd, &old);
-	d->is_old_trusted = is_trusted && !is_sticky;
-	/* A replacement harms nothing if its owner may see the contents. */
-	if (!is_trusted &&
-	    (is_private || !S_ISREG(old.st_mode) || !owns_directory(p, &old))) {
-		err = check_untrusted(&old, O_WRONLY, p->path.s, msg);
-		if (err)
-			return err;
-	}
-	if (p->is_proc_link || !S_ISREG(old.st_mode)) {
+	if (!exists && errno != ENOENT)
+		return tally_fail_errno(msg, "create", p->path.s);
+	if (exists && (p->is_proc_link || !S_ISREG(old.st_mode))) {
 		d->is_in_place = true;
 		d->flags = TALLY_FILE_NO_SYNC;
 		d->path = p->path;
 		return open_followed(p, O_WRONLY | O_TRUNC, &d->fd, msg);
 	}
+	d->old_mode = exists ? old.st_mode & 0777 : 0;
+	d->mode = exists ? mode & (old.st_mode | S_IRWXU) : mode;
 	err = new_file_create(p, d, msg);
-	if (err)
-		return err;
-	has_group = copy_owner(d->fd, &old);
-	d->old_mode =
-	    has_group ? old.st_mode : without_group_rights(old.st_mode);
-	if (is_sticky)
-		d->old_mode &= ~(mode_t)(S_IWGRP | S_IWOTH);
-	else if (has_group && retains_acl(&old, is_private))
-		err = copy_acl(p, d->fd, msg);
+	if (!err && exists)
+		err = check_replaceable(&old, d, msg);
+	if (!err)
+		err = tally_file_drop_acls(d->fd, p->path.s, msg);
+	if (!err && d->mode != 0600 && fchmod(d->fd, d->mode) < 0)
+		err = tally_fail_errno(msg, "set the mode of", p->path.s);
 	return err;
 }
 
-int tally_new_file_open_output(const char *path, bool is_private,
+int tally_new_file_open_output(const char *path, mode_t mode,
     struct tally_new_file *out, struct tally_errmsg *msg)
 {
 	struct place p;
@@ -975,7 +934,7 @@ int tally_new_file_open_output(const char *path, bool is_private,
 		return err;
 	err = place_follow(&p, msg);
 	if (!err)
-		err = output_open(&p, is_private, out, msg);
+		err = output_open(&p, mode, out, msg);
 	if (out->parent_fd < 0)
 		(void)close(p.parent_fd);
 	else if (err)

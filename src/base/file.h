@@ -47,7 +47,7 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 /* The extended attribute of a link that a mirror has installed. */
 #define TALLY_FILE_MIRROR_MARK "trusted.tally.mirror"
 
-/* The extended attribute of a link that has been exported, or is on a mount. */
+/* The extended attribute of a link or FIFO that is exported, or on a mount. */
 #define TALLY_FILE_STORE_MARK "trusted.tally.stored"
 
 /* Attributes that every file of a mount has, for `tally lock`. Unlike fsync(2),
@@ -132,6 +132,9 @@ int tally_file_write(int fd, struct tally_bytes data) TALLY_MUST_CHECK;
 int tally_file_sync(
     int fd, const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Return 1 if path has an access or default ACL, 0 if it has none, is a link or
+ * is missing, and -1 with errno on failure. The kernel resolves path. */
+int tally_file_has_acl(const char *path) TALLY_MUST_CHECK;
 /* Remove the ACLs that a new file or directory has inherited. They would extend
  * the group's rights to other users. Succeeds if there are none, or if the file
  * system has no ACLs. path is for the message. */
@@ -163,11 +166,10 @@ enum {
 
 /* A file that appears under its name complete or not at all. */
 struct tally_new_file {
-	int fd; /* to write to; mode 0600 */
+	int fd; /* to write to; created with mode 0600 */
 	/* Set by tally_new_file_open_output. */
 	bool is_in_place;
-	mode_t old_mode;     /* st_mode to pass on from a replaced file, or 0 */
-	bool is_old_trusted; /* its group and ACL may read a secret */
+	mode_t mode, old_mode; /* for messages; 0 if there is no such file */
 	/* Private. */
 	int parent_fd;
 	unsigned flags;
@@ -181,12 +183,16 @@ int tally_new_file_open(const struct tally_dir *dir, const char *name,
     unsigned flags, struct tally_new_file *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* tally_new_file_open for the destination of a command, which may be a trusted
- * link. A replaced file passes on its owner, and the caller sets the mode. A
- * device, a FIFO or /dev/fd/N is opened itself, and out->is_in_place is set.
- * Another user's file is replaced only in that user's own directory, and only
- * if the contents are not private. In a sticky directory, neither the ACL nor
- * anyone else's right to write is passed on. */
-int tally_new_file_open_output(const char *path, bool is_private,
+ * link. The new file belongs to the caller and has no ACL. It has the
+ * permissions in mode, to which the caller has applied the umask, less those
+ * that a replaced file denied to its group or to others.
+ *
+ * Fails with TALLY_EEXIST if the existing file has an ACL, another owner than
+ * the new one, or another group whose rights differ from everyone's. msg then
+ * states only that fact, and the caller adds the remedy.
+ *
+ * A device, a FIFO or /dev/fd/N is opened itself, and sets out->is_in_place. */
+int tally_new_file_open_output(const char *path, mode_t mode,
     struct tally_new_file *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Sync the file, give it its name and sync the directory. Releases d in any
  * case. On error the old contents remain, unless only the last step failed. */

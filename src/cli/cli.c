@@ -232,6 +232,34 @@ char *cli_complete_advice(const struct cli *c, const char *text)
 	return result;
 }
 
+int cli_fail_replace(
+    const struct cli *c, const char *why, const struct cli_redirection *r)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+	int status;
+
+	tally_buf_printf(&text,
+	    "%s, so it is not replaced; remove it or, if its "
+	    "present readers may see the contents, use `tally",
+	    why);
+	put_connection(c, true, &text);
+	put_option("-t", c->given[CLI_TENANT], &text);
+	tally_buf_printf(&text, " %s", r->command);
+	put_option("--at", c->given[CLI_AT], &text);
+	tally_buf_str(&text, *r->operand == '-' ? " -- " : " ");
+	tally_shell_word(&text, tally_bytes_str(r->operand));
+	if (r->filter)
+		tally_buf_printf(&text, " | %s", r->filter);
+	tally_buf_str(&text, " >");
+	tally_shell_word(&text, tally_bytes_str(r->path));
+	tally_buf_str(&text, "`");
+	tally_buf_u8(&text, 0);
+	status = cli_fail(
+	    c, NULL, TALLY_EEXIST, text.err ? why : (const char *)text.p);
+	tally_buf_fini(&text);
+	return status;
+}
+
 static bool is_own_name(const struct cli *c, const char *what)
 {
 	return strcmp(what, c->name) == 0 || strcmp(what, c->cmd->name) == 0;

@@ -295,6 +295,19 @@ enum cli_nagios cli_nagios_status(int err, const char *text);
 /* Print "tally: WHAT: TEXT", or its JSON form, on standard error and return the
  * exit status for err, or NAGIOS_UNKNOWN for a plug-in. what may be NULL. */
 int cli_fail(const struct cli *c, const char *what, int err, const char *text);
+
+/* The shell command `tally COMMAND OPERAND | FILTER >PATH`. */
+struct cli_redirection {
+	const char *command, *operand;
+	const char *filter; /* may be NULL */
+	const char *path;
+};
+
+/* Report why, a TALLY_EEXIST of tally_new_file_open_output, and suggest r with
+ * the connection, tenant and --at of c. Returns the exit status. */
+int cli_fail_replace(
+    const struct cli *c, const char *why, const struct cli_redirection *r);
+
 /* Report on standard error, unless --json is given, that the command has found
  * nothing at c->name, and whether another namespace has that path. cli_fail
  * adds the same advice to TALLY_ENOTFOUND. */
@@ -384,9 +397,9 @@ struct cli_store_opts {
 /* Store the rest of in as the entry that c names, and print nothing. */
 int cli_store(struct cli *c, FILE *in, const struct cli_store_opts *opts);
 /* Stream the response to c->call, a read of c->name, to the file at path or, if
- * that is NULL or "-", to standard output. If is_private, a file that would be
- * new, or readable by every user, is restricted to its owner. */
-int cli_download(struct cli *c, const char *path, bool is_private);
+ * that is NULL or "-", to standard output. mode is that of
+ * tally_new_file_open_output; if is_private, only its owner's part applies. */
+int cli_download(struct cli *c, const char *path, mode_t mode, bool is_private);
 
 /* --- copy.c */
 

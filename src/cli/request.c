@@ -328,7 +328,7 @@ int cli_get(struct cli *c)
 	if (c->file && strcmp(c->file, "-") != 0)
 		return cli_get_file(c, c->file);
 	if (c->space == TALLY_SPACE_BLOBS || c->file)
-		return cli_download(c, NULL, false);
+		return cli_download(c, NULL, 0, false);
 	status = cli_send(c, &(struct tally_request){.raw = is_raw});
 	if (status)
 		return status;

@@ -119,8 +119,9 @@ static const struct cli_cmd table_overrides[] = {
             "outside /keys, /blobs and /cache. TO may be a directory. A new "
             "copy receives the mode of FROM, less the umask. If FROM or a "
             "directory of the store above it is private, only its owner can "
-            "read it. For directories, use export and "
-            "import.",
+            "read it. A local file with an ACL or another owner is not "
+            "replaced; use `tally get FROM >FILE`. For directories, use export "
+            "and import.",
         .example = "tally cp app/config /blobs/saved/\n"
             "tally cp ./base.img /blobs/images/\n"
             "tally cp --at 1h-ago app/config app/config.old"},

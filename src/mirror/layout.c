@@ -53,7 +53,6 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/hash.h"
@@ -555,9 +554,13 @@ static int make_afresh(const struct tally_dir *dir, const char *name,
 
 	out->fd = -1;
 	if ((err = tally_file_remove_tree(dir, name, msg)) ||
-	    (err = tally_dir_create(dir, name, msg)))
+	    (err = tally_dir_create(dir, name, msg)) ||
+	    (err = tally_dir_open(dir, name, out, msg)))
 		return err;
-	return tally_dir_open(dir, name, out, msg);
+	err = tally_file_drop_acls(out->fd, out->path, msg);
+	if (err)
+		tally_dir_close(out);
+	return err;
 }
 
 int layout_stage(
@@ -678,21 +681,6 @@ int layout_switch(struct layout *l, const struct layout_candidate *c,
 		return err;
 	l->current = c->copy;
 	return sync_directory(l, msg);
-}
-
-bool layout_has_dropped_acl(const struct layout *l, const char *path)
-{
-	static const char acl[] = "system.posix_acl_access";
-	char *old = tally_format("%s/" UNDO "/%s", l->dir.path, path);
-	char *new = tally_format("%s/%s", l->target.parent.path, path);
-	const ssize_t old_len = lgetxattr(old, acl, NULL, 0);
-	/* Both may have inherited the directory's default ACL. */
-	const bool has_dropped =
-	    old_len > 0 && lgetxattr(new, acl, NULL, 0) < old_len;
-
-	free(old);
-	free(new);
-	return has_dropped;
 }
 
 int layout_commit(struct layout *l, struct tally_errmsg *msg)

@@ -111,9 +111,6 @@ struct layout_candidate {
  * layout_roll_back. */
 int layout_switch(struct layout *l, const struct layout_candidate *c,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* During a switch, report whether the file at path has lost entries of an ACL.
- * This resolves names again, so it serves only for a warning. */
-bool layout_has_dropped_acl(const struct layout *l, const char *path);
 /* End a switch, if there is one. A rollback needs free space only for a target
  * on another file system, or to save a file that was edited meanwhile. */
 int layout_commit(struct layout *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -40,8 +40,6 @@
  * wildcards one that begins with a dot, and Traefik one without its suffix. */
 #define TEMP_FORMAT ".tally-%016" PRIx64 "~"
 
-#define ACL_PREFIX "system.posix_acl_"
-
 enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536, UNMANAGED_MANY = 100 };
 
 /* Links, and tmpfs before Linux 6.6, allow only the second, which requires
@@ -258,6 +256,26 @@ static int stat_parent(const struct target *t, const char *path,
 	return err;
 }
 
+/* Nothing that a mirror creates has an ACL. A replacement would thus lock users
+ * out, and a saved copy would give the ACL's mask to the group (acl(5)). */
+static int check_no_acl(
+    const struct tally_dir *dir, const char *path, struct tally_errmsg *msg)
+{
+	char *full = tally_format("/proc/self/fd/%d/%s", dir->fd, path);
+	const int has_acl = tally_file_has_acl(full);
+	int err = 0;
+
+	if (has_acl < 0)
+		err = tally_fail_errno(msg, "read the ACL of", path);
+	else if (has_acl)
+		err = tally_fail(msg, TALLY_EEXIST,
+		    "%s/%s has an ACL, which a mirror cannot retain; run "
+		    "`setfacl -b` on it, and admit a service with --owner",
+		    dir->path, path);
+	free(full);
+	return err;
+}
+
 static bool can_give_to(uint32_t uid, uint32_t gid)
 {
 	if (geteuid() == 0)
@@ -456,6 +474,8 @@ static void add_change(
 	tally_assert(change != TREE_ADD || !found);
 	tally_assert(change != TREE_ADOPT || p->may_adopt || p->err);
 	tally_assert(change != TREE_REMOVE || tree_find(p->owned, e->path));
+	if (found && !p->err)
+		p->err = check_no_acl(&p->t->parent, e->path, p->msg);
 	added->change = change;
 	if (change == TREE_ADOPT)
 		added->saved_as = TARGET_ADOPTED;
@@ -656,79 +676,27 @@ static int fail_replaced(const struct place *p, struct tally_errmsg *msg)
 	    p->path);
 }
 
-static bool is_absent_attribute(int error)
-{
-	return error == ENODATA || error == ENOTSUP;
-}
-
-/* Make an extended attribute of "to" equal to that of "from", or absent like
- * it. Returns 0 or an errno value. */
-static int copy_attribute(int from, int to, const char *name)
-{
-	char *value = tally_alloc(XATTR_BYTES);
-	const ssize_t len = fgetxattr(from, name, value, XATTR_BYTES);
-	int error = 0;
-
-	if (len >= 0)
-		error = fsetxattr(to, name, value, (size_t)len, 0) ? errno : 0;
-	else if (!is_absent_attribute(errno))
-		error = errno;
-	else if (fremovexattr(to, name))
-		error = is_absent_attribute(errno) ? 0 : errno;
-	free(value);
-	return error;
-}
-
-/* Copy what can be copied of the other attributes, such as security labels.
+/* Copy the times, and what can be copied of attributes such as security labels.
  * File systems differ in what they store, and any writer of a file can add
  * attributes, so a failure must not hold up an update or its rollback. */
-static void copy_optional_attributes(int from, int to)
+static void copy_attributes(int from, int to)
 {
 	char *names = tally_alloc(XATTR_BYTES);
+	char *value = tally_alloc(XATTR_BYTES);
 	const ssize_t len = flistxattr(from, names, XATTR_BYTES);
-
-	for (ssize_t i = 0; i < len; i += (ssize_t)strlen(names + i) + 1)
-		if (strncmp(names + i, ACL_PREFIX, strlen(ACL_PREFIX)) != 0)
-			(void)copy_attribute(from, to, names + i);
-	free(names);
-}
-
-/* Copy the times and extended attributes. The ACLs are essential: the mode of a
- * copy without them would give their mask to the group. */
-static int copy_attributes(
-    int from, int to, const char *path, struct tally_errmsg *msg)
-{
 	struct stat st;
-	int error;
 
-	/* First, because the ACL may take away the owner's right to write. */
-	copy_optional_attributes(from, to);
-	error = copy_attribute(from, to, ACL_PREFIX "access");
-	if (!error)
-		error = copy_attribute(from, to, ACL_PREFIX "default");
-	if (error == ENOTSUP)
-		return tally_fail(msg, TALLY_ENOTSUP,
-		    "%s cannot have the ACL of its original; choose a "
-		    "--state-dir on a file system with ACLs",
-		    path);
-	if (error)
-		return tally_fail(msg, tally_err_from_errno(error),
-		    "cannot copy an ACL to %s: %s", path, strerror(error));
+	for (ssize_t i = 0; i < len; i += (ssize_t)strlen(names + i) + 1) {
+		const ssize_t n =
+		    fgetxattr(from, names + i, value, XATTR_BYTES);
+
+		if (n >= 0)
+			(void)fsetxattr(to, names + i, value, (size_t)n, 0);
+	}
 	if (!fstat(from, &st))
 		(void)futimens(to, (struct timespec[]){st.st_atim, st.st_mtim});
-	return 0;
-}
-
-/* The operator's default ACL admits a service, as --owner does. One that
- * another user could have set would admit that user to a secret. */
-static int drop_foreign_acls(
-    const struct place *p, int fd, struct tally_errmsg *msg)
-{
-	const struct stat ours = {.st_mode = S_IFDIR, .st_uid = geteuid()};
-
-	if (tally_file_is_trusted(p->dir_fd, &ours))
-		return 0;
-	return tally_file_drop_acls(fd, p->path, msg);
+	free(value);
+	free(names);
 }
 
 /* The file is private until it is complete. */
@@ -747,9 +715,11 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "%s/%s has changed unexpectedly", source->path, e->path);
 	if (!err)
-		err = drop_foreign_acls(p, to, msg);
+		err = tally_file_drop_acls(to, p->path, msg);
 	if (!err && !p->claim)
-		err = copy_attributes(from, to, p->path, msg);
+		err = check_no_acl(source, e->path, msg);
+	if (!err && !p->claim)
+		copy_attributes(from, to);
 	else if (!err && (error = set_claim(to, p->claim)))
 		*p->claim_errno = error;
 	if (!err)
@@ -787,17 +757,18 @@ static int copy_directory_attributes(const struct tally_dir *source,
 
 	if (!from)
 		return tally_fail_errno(msg, "open the original of", p->path);
-	err = copy_attributes(dirfd(from), to, p->path, msg);
+	err = check_no_acl(source, e->path, msg);
+	if (!err)
+		copy_attributes(dirfd(from), to);
 	(void)closedir(from);
 	return err;
 }
 
-/* A directory that is saved or restored takes the ACLs that it has in source,
- * which may be NULL. */
+/* source has the original of a saved or restored directory, or is NULL. */
 static int make_directory(const struct tally_dir *source,
     const struct tree_entry *e, const struct place *p, struct tally_errmsg *msg)
 {
-	int fd, err;
+	int fd, err = 0;
 
 	if ((mkdirat(p->dir_fd, p->name, 0700) && errno != EEXIST) ||
 	    (fd = openat(p->dir_fd, p->name,
@@ -807,8 +778,8 @@ static int make_directory(const struct tally_dir *source,
 		err = fail_replaced(p, msg);
 	else if (source && !p->claim)
 		err = copy_directory_attributes(source, e, p, fd, msg);
-	else
-		err = drop_foreign_acls(p, fd, msg);
+	if (!err)
+		err = tally_file_drop_acls(fd, p->path, msg);
 	if (!err)
 		err = tree_set_attributes(fd, e, p->path, msg);
 	if (!err && p->is_synced)

@@ -239,13 +239,6 @@ static void announce_change(struct mirror *m, const struct layout_candidate *c,
 				     "key's mode %o; see `tally help chmod`",
 				     path, old->mode, new->mode),
 		    0, msg.text, m->opts.arg);
-	if (old && new &&layout_has_dropped_acl(l, e->path))
-		m->opts.on_event(
-		    tally_fail(&msg, TALLY_EPERM,
-			"warning: %s has lost its ACL, and has the key's mode "
-			"%o; use --owner, or a default ACL on its directory",
-			path, new->mode),
-		    0, msg.text, m->opts.arg);
 	free(path);
 }
 

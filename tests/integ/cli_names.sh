@@ -134,7 +134,8 @@ test_cp_copies_between_namespaces() {
 	tally stat app/b | grep '^mode *0600'
 	head -c 3000000 /dev/urandom >large
 	tally blob put large large
-	tally blob cp large copy
+	refused 2 './large .* /blobs/large ' tally blob cp large copy
+	(cd / && tally blob cp large copy)
 	tally get /blobs/copy | cmp - large
 	refused 1 'too large' tally cp /blobs/large app/a
 	refused 1 'tally export - app' tally cp app other
@@ -148,7 +149,16 @@ test_cp_copies_local_files() {
 	refused 0 'local file a to /blobs/put' tally put /blobs/put a
 	prints 'in keys' tally get /blobs/put
 	tally set a entry
-	tally cp a /blobs/bare
+	mkdir dir
+	echo local >dir/f
+	for to in dir/f dir dir/; do
+		refused 2 "./$to .* /keys/$to " tally cp /keys/a "$to"
+	done
+	expect_status 1 tally stat dir
+	tally cp ./dir/f dir/f
+	tally cp dir/f ./dir/f
+	refused 2 './a .* /keys/a ' tally cp a /blobs/bare
+	tally cp /keys/a /blobs/bare
 	prints entry tally get /blobs/bare
 	tally cp ./a /blobs/
 	tally stat /blobs/a | grep '^mode *0600'

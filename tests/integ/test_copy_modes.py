@@ -77,6 +77,21 @@ def test_a_copy_is_private_if_its_source_is(sandbox, tally, mode_of, name, modes
     assert ("has the mode 0600" in result.err) == (modes in PRIVATE)
 
 
+@pytest.mark.parametrize("source, umask, old, expected", [
+    ("755", 0o022, None, 0o755), ("666", 0o027, None, 0o640), ("644", 0o022, 0o600, 0o600),
+    ("644", 0o000, 0o777, 0o644), ("644", 0o077, 0o644, 0o600), ("640", 0o022, 0o640, 0o600),
+    ("644", 0o022, 0o440, 0o640)])
+@pytest.mark.parametrize("command", ["cp", "blob get"])
+def test_a_replaced_file_only_narrows_the_mode(
+        sandbox, tally, mode_of, name, command, source, umask, old, expected):
+    if old:
+        sandbox.write("copy", "", old)
+    tally(f"set /blobs/{name} v --perm {source}")
+    result = tally(f"{command} /blobs/{name} ./copy", umask)
+    assert mode_of("./copy") == expected
+    assert ("has the mode" in result.err) == bool(old and old & ~expected)
+
+
 @pytest.mark.parametrize("has_record", [False, True])
 @pytest.mark.parametrize("above, expected", [("700", 0o700), ("750", 0o700), ("755", 0o755)])
 @pytest.mark.parametrize("via", ["./tree", "./tree.tar"])

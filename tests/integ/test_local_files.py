@@ -41,6 +41,8 @@ WRITERS = {
     "apply-check": ("tmp", "apply {source} applied --dry-run --check true"),
     "restore-dry-run": ("tmp", "restore --from {backup} -D {source}/none --dry-run"),
 }
+DOWNLOADS = "export-tar", "blob-get", "cp", "backup-download"
+ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 # The owner, group and mode of a directory that the user can write to.
 PLACES = {"own": (USER, USER, 0o755), "group": (0, USER, 0o775), "sticky": (0, 0, 0o1777)}
 if FULL:
@@ -187,8 +189,8 @@ def test_roots_links_are_followed(store, writer):
 def test_planted(store, writer, place):
     scene = Scene(store, writer, PLACES[place])
     kinds = ["link", "fifo"]
-    # That is how a service's own file is adopted, or receives public contents.
-    if place != "own" or writer not in ("mirror-file", "blob-get"):
+    # That is how a service's own file is adopted.
+    if place != "own" or writer != "mirror-file":
         kinds.append("file")
     if place != "sticky":
         kinds.append("renamed-link")
@@ -307,13 +309,18 @@ def test_a_published_link_stays_marked_in_a_mirrors_state_and_rollback(store, mo
         assert "/a is a symbolic link" in scene.write(status=1).err
 
 
-def test_only_public_contents_replace_a_file_of_the_directorys_owner(store):
-    for writer, status in ("blob-get", 0), ("cp", 1):
-        scene = Scene(store, writer, PLACES["own"])
-        scene.plant(scene.to, "file", None)
-        scene.write(status=status)
-        assert scene.to.stat().st_uid == USER
-        assert scene.to.read_text() == ("" if status else "public")
+def test_a_published_fifo_blocks_no_command(store, mount):
+    top = Scene(store, "cp").top
+    store.tally("mkdir", "fifos")
+    store.tally("mknod", "fifos/file.tar", "fifo")
+    store.tally("export", top / "copy", "fifos")
+    store.tally("import", top / "copy", "fifos-again")
+    mount.catch_up()
+    readers = ["cp {to} x", "blob put x {to}", "load {to}", "import {to} x"]
+    for command in [WRITERS[w][1] for w in DOWNLOADS] + readers:
+        for tree in top / "copy", f"{mount}/keys/fifos":
+            words = command.format(to=f"{tree}/file.tar", **store.words).split()
+            assert "not a regular file" in store.tally(*words, status=1, timeout=DEADLINE_S).err
 
 
 def test_a_planted_fifo_is_no_backup(store):
@@ -329,9 +336,11 @@ def acl_for_user(group_rights=7):
         for tag in (owner, named_user, group, mask, others))
 
 
+@pytest.mark.parametrize("owner", [0, USER])
 @pytest.mark.parametrize("writer", ["export", "mirror"])
-def test_no_acl_of_the_user_is_inherited(store, writer):
-    scene = Scene(store, writer, PLACES["own"])
+def test_no_acl_of_the_user_is_inherited(store, writer, owner):
+    scene = Scene(store, writer, (owner, owner, 0o755))
+    scene.to.chmod(0o755)
     os.setxattr(scene.to, "system.posix_acl_default", acl_for_user())
     store.tally("set", "team/file", SECRET, "--perm", "640")
     scene.write(status=0, tree="team")
@@ -350,88 +359,115 @@ def test_no_acl_of_a_moved_file_is_retained(store, writer, place):
     scene.assert_secret()
 
 
-@pytest.mark.parametrize("mode", [0o620, 0o660, 0o664, 0o666])
-@pytest.mark.parametrize("owner", [0, USER + 2])
-@pytest.mark.parametrize("is_sticky", [False, True])
-@pytest.mark.parametrize("writer", ["blob-get", "cp"])
-def test_replacement_gains_no_writer(store, writer, is_sticky, owner, mode):
-    """The ACL lets the user write, but not the group, although its mask appears in the mode."""
-    member = {"user": USER + 1, "group": USER + 1, "extra_groups": []}
-    scene = Scene(store, writer, (owner, 0, 0o1777 if is_sticky else 0o755))
-    scene.to.write_text("old")
-    os.chown(scene.to, owner, member["group"])
-    os.setxattr(scene.to, "system.posix_acl_access", acl_for_user(group_rights=0))
-    scene.to.chmod(mode)
-
-    def may_write(who):
-        return run("test", "-w", scene.to, status=None, **who).status == 0
-
-    assert may_write(AS_USER) and not may_write(member)
-    is_replaced = scene.write().status == 0
-    assert is_replaced == (writer == "blob-get" or owner == 0)
-    assert not may_write(member)
-    if is_sticky and is_replaced:  # the user may have moved the file there
-        assert not may_write(AS_USER)
-    elif writer == "blob-get":
-        assert may_write(AS_USER)
+def rights(path):
+    status = path.stat()
+    return status.st_uid, status.st_gid, status.st_mode, ACCESS_ACL in os.listxattr(path)
 
 
-@pytest.mark.parametrize("mode", [0o640, 0o660, 0o664])
-@pytest.mark.parametrize("owner", [0, USER])
+@pytest.mark.parametrize("owner, group, mode, refusal", [
+    (USER, 0, 0o644, "belongs to user"), (0, USER, 0o640, "belongs to group"),
+    (0, USER, 0o604, "belongs to group"), (0, 0, 0o660, "has an ACL"),
+    (0, USER, 0o644, None), (0, USER, 0o600, None), (0, 0, 0o4666, None)])
+@pytest.mark.parametrize("writer", DOWNLOADS)
+def test_download_inherits_nothing_or_suggests_a_redirection(
+        store, writer, owner, group, mode, refusal):
+    scene = Scene(store, writer, PLACES["own"])
+    to = scene.to.with_name("a b.tgz")
+    scene.write(status=0, to=f"'{to}'")
+    contents, fresh = run("zcat", "-f", to).stdout, to.stat().st_mode
+    to.write_text("old")
+    os.chown(to, owner, group)
+    if refusal == "has an ACL":
+        os.setxattr(to, ACCESS_ACL, acl_for_user(group_rights=0))
+    to.chmod(mode)
+    before = rights(to)
+    result = scene.write(status=1 if refusal else 0, to=f"'{to}'")
+    if refusal:
+        assert refusal in result.err and to.read_text() == "old"
+        run("sh", "-c", result.err.split("`")[1], env={"TALLY_SOCKET": store.socket})
+    assert rights(to) == (before if refusal else (0, 0, fresh & before[2], False))
+    assert run("zcat", "-f", to).stdout == contents
+    assert to.read_bytes().startswith(b"\x1f\x8b") or writer != "export-tar"
+    assert os.listdir(to.parent) == [to.name]
+
+
+@pytest.mark.parametrize("writer", DOWNLOADS)
+def test_download_can_be_repeated(store, mount, writer):
+    scene = Scene(store, writer, (0, USER, 0o2775))
+    os.setxattr(scene.to.parent, DEFAULT_ACL, acl_for_user())
+    for to in [scene.to, Path(f"{mount}/blobs/{writer}.tar")] * 2:
+        scene.write(status=0, to=to)
+        assert ACCESS_ACL not in os.listxattr(to)
+    scene.assert_secret()
+
+
+@pytest.mark.parametrize("owner, directory, status", [
+    (USER, 0o755, 1), (USER, 0o2755, 0), (0, 0o2755, 1)])
 @pytest.mark.parametrize("is_member", [False, True])
-def test_rights_of_a_group_pass_to_no_other(store, is_member, owner, mode):
-    """An ordinary user cannot give the replacement every owner and group."""
+def test_rights_of_a_group_pass_to_no_other(store, is_member, owner, directory, status):
     group = USER + 1
-    scene = Scene(store, "blob-get", PLACES["own"])
+    scene = Scene(store, "blob-get", (USER, group, directory))
+    os.setxattr(scene.to.parent, DEFAULT_ACL, acl_for_user())
     scene.to.write_text("old")
+    os.removexattr(scene.to, ACCESS_ACL)
     os.chown(scene.to, owner, group)
-    scene.to.chmod(mode)
+    scene.to.chmod(0o640)
+    before = rights(scene.to)
     program = shutil.copy(shutil.which("tally"), scene.top)
     key = scene.top / "key"
     key.write_text(store.create_key())
     key.chmod(0o600)
     os.chown(key, USER, USER)
-    run(program, "blob", "get", "public", scene.to,
+    run(program, "blob", "get", "public", scene.to, status=status,
         env={"TALLY_URL": store.url("private"), "TALLY_KEY": key},
         **{**AS_USER, "extra_groups": [group] * is_member})
-    now = scene.to.stat()
-    wanted = (group, mode) if is_member else (USER, 0o644 if mode & 0o004 else 0o600)
-    assert (now.st_gid, now.st_mode & 0o777) == wanted
+    assert rights(scene.to) == before
+    assert scene.to.read_text() == ("old" if status else "public")
 
 
-@pytest.mark.parametrize("is_inherited", [False, True])
-def test_mirror_warns_of_an_acl_that_it_drops(store, is_inherited):
+def mirror_before_update(store):
+    """Return a target and its command. The next version changes conf and removes tls."""
     scene = Scene(store, "mirror")
-    env = {"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=scene.top)}
-    if is_inherited:
-        os.setxattr(scene.to, "system.posix_acl_default", acl_for_user(group_rights=0))
-    (scene.to / "conf").write_text("old")
-    for version in "adopted", "updated":
-        if not is_inherited:
-            os.setxattr(scene.to / "conf", "system.posix_acl_access", acl_for_user())
-        store.tally("set", "warned/conf", version)
-        result = store.tally("mirror", "warned", scene.to, "--once", "--adopt", env=env)
-        assert ("lost its ACL" in result.err) != is_inherited
+    prefix = scene.top.name
+    mirror = "mirror", prefix, scene.to, "--once", "--state-dir", scene.top / "state"
+    for directory in scene.top, scene.to:
+        os.setxattr(directory, DEFAULT_ACL, acl_for_user())
+    for name in "conf", "same", "tls/key":
+        store.tally("set", f"{prefix}/{name}", "1")
+    store.tally(*mirror)
+    store.tally("set", f"{prefix}/conf", "2")
+    store.tally("rm", "-r", f"{prefix}/tls", "--yes")
+    return scene.to, mirror
 
 
-def test_rollback_returns_a_directory_with_its_acl(store):
-    scene = Scene(store, "mirror")
-    env = {"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=scene.top)}
-    for name in "rolled/conf", "rolled/tls/key", "rolled/tls/plain/key":
-        store.tally("set", name, "1")
-    store.tally("mirror", "rolled", scene.to, "--once", env=env)
-    directory = scene.to / "tls"
-    mode = directory.stat().st_mode
-    os.setxattr(directory, "system.posix_acl_access", acl_for_user(group_rights=0))
-    os.setxattr(directory, "system.posix_acl_default", acl_for_user())
-    directory.chmod(mode)
-    acl = os.getxattr(directory, "system.posix_acl_access")
-    store.tally("rm", "-r", "rolled/tls", "--yes")
-    store.tally("mirror", "rolled", scene.to, "--once", "--health", f"test -e {directory}",
-                env=env, status=1)
-    assert os.getxattr(directory, "system.posix_acl_access") == acl
-    for path in directory / "plain", directory / "plain/key":  # older than the default ACL
-        assert "system.posix_acl_access" not in os.listxattr(path)
+@pytest.mark.parametrize("name, acl", [
+    ("conf", ACCESS_ACL), ("tls/key", ACCESS_ACL), ("tls", ACCESS_ACL), ("tls", DEFAULT_ACL)])
+def test_mirror_changes_nothing_until_an_acl_is_removed(store, name, acl):
+    to, mirror = mirror_before_update(store)
+    os.setxattr(to / name, acl, acl_for_user())
+    run("setfacl", "-m", f"u:{USER}:r", to / "same")
+    before = {path: path.stat().st_ctime_ns for path in [to, *to.rglob("*")]}
+    for options in ["--dry-run"], []:
+        result = store.tally(*mirror, *options, status=1)
+        assert f"{to / name} has an ACL" in result.err and "setfacl -b" in result.err
+    assert {path: path.stat().st_ctime_ns for path in before} == before
+    run("setfacl", "-b", to / name)
+    store.tally(*mirror)
+    assert (to / "conf").read_text() == "2" and not (to / "tls").exists()
+
+
+def test_rollback_gives_the_mask_of_a_saved_acl_to_no_group(store):
+    """0.12.0 saved directories with their ACLs."""
+    to, mirror = mirror_before_update(store)
+    saved = mirror[-1] / "undo/dir/tls"
+    health = f"test -e {to}/tls || {{ setfacl -m u:{USER}:rx,g::-,o::- {saved}; sleep 60; }}"
+    result = store.tally(*mirror, "--health", health, "--command-timeout", "1s", status=1)
+    assert f"{saved} has an ACL" in result.err
+    assert (to / "tls").stat().st_mode & 0o077 == 0
+    run("setfacl", "-b", saved)
+    store.tally(*mirror, "--check", "false", status=1)
+    assert (to / "tls/key").read_text() == (to / "conf").read_text() == "1"
+    assert not run("getfacl", "-Rs", to / "tls", to / "conf").out
 
 
 def run_with_fault(store, call, error, *command, status, state=None):
@@ -455,41 +491,12 @@ def test_attribute_that_cannot_be_saved_holds_up_no_update(store):
     assert os.listdir(scene.to) == ["conf"]
 
 
-# The first calls save the directory, and later ones restore it.
-@pytest.mark.parametrize("first", [1, 2, 3])
-@pytest.mark.parametrize("call, error", [
-    ("fsetxattr", "ENOSPC"), ("fsetxattr", "EOPNOTSUPP"), ("fgetxattr", "EIO"),
-    ("flistxattr", "EIO")])
-def test_rollback_admits_no_group_if_an_acl_cannot_be_copied(store, call, error, first):
-    scene = Scene(store, "mirror")
-    state = tempfile.mkdtemp(dir=scene.top)
-    mirror = "mirror", "faulty", scene.to, "--once"
-    for name in "faulty/conf", "faulty/tls/key":
-        store.tally("set", name, "1")
-    store.tally(*mirror, env={"TALLY_MIRROR_STATE": state})
-    directory, name = scene.to / "tls", "system.posix_acl_access"
-    os.setxattr(directory, name, acl_for_user(group_rights=0))
-    directory.chmod(0o750)
-    acl = os.getxattr(directory, name)
-    store.tally("rm", "-r", "faulty/tls", "--yes")
-    result = run_with_fault(store, call, f"{error}:when={first}+", *mirror,
-                            "--reload", f"test -e {directory}", "--command-timeout", "1s",
-                            status=1, state=state)
-    if name not in os.listxattr(directory):
-        assert directory.stat().st_mode & 0o077 == 0
-        assert "cannot restore" in result.err and "restored" not in result.out
-    store.tally(*mirror, "--check", "false", env={"TALLY_MIRROR_STATE": state}, status=1)
-    assert os.getxattr(directory, name) == acl
-    assert (directory / "key").read_text() == "1"
-
-
 @pytest.mark.parametrize("call, error, status", [
-    ("fremovexattr", "EIO", 1), ("fgetxattr", "EIO", 1), ("fsetxattr", "ENOSPC", 1),
-    ("fremovexattr,fgetxattr", "EOPNOTSUPP", 0), ("fremovexattr,fgetxattr", "ENODATA", 0)])
-def test_file_is_not_replaced_without_its_acl(store, call, error, status):
+    ("fremovexattr", "EIO", 1), ("lgetxattr", "EIO", 1), ("fchmod", "EIO", 1),
+    ("fremovexattr,lgetxattr", "EOPNOTSUPP", 0), ("fremovexattr,lgetxattr", "ENODATA", 0)])
+def test_file_is_not_replaced_if_its_rights_are_uncertain(store, call, error, status):
     to = Scene(store, "cp").to
     to.write_text("old")
-    os.setxattr(to, "system.posix_acl_access", acl_for_user())
     to.chmod(0o640)
     run_with_fault(store, call, error, "blob", "get", "public", to, status=status)
     assert to.read_text() == ("old" if status else "public")

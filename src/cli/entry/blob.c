@@ -241,27 +241,12 @@ struct blob_out {
 	int fd;           /* -1 until the first write */
 	bool is_new_file; /* fd belongs to file */
 	struct tally_new_file file;
-	bool is_private;      /* see cli_download */
-	mode_t narrowed_mode; /* 0 unless that has changed the mode */
+	mode_t mode; /* see cli_download */
+	bool is_private;
 	uint64_t done;
 	int err; /* of the output, described by msg */
 	struct tally_errmsg msg;
 };
-
-/* Return the mode of the output. */
-static mode_t out_mode(struct blob_out *o)
-{
-	const mode_t old = o->file.old_mode;
-	const mode_t usual = old ? old & 0777 : 0666 & ~cli_umask();
-
-	if (!o->is_private || !(usual & (S_IRGRP | S_IROTH)))
-		return usual;
-	/* The file has been prepared for a secret, and for its group. */
-	if (o->file.is_old_trusted && !(usual & S_IROTH))
-		return usual;
-	o->narrowed_mode = usual & S_IRWXU;
-	return o->narrowed_mode;
-}
 
 /* Open the output, unless it is open already. */
 static int out_open(struct blob_out *o)
@@ -273,14 +258,12 @@ static int out_open(struct blob_out *o)
 		o->fd = STDOUT_FILENO;
 	if (o->fd >= 0)
 		return 0;
-	err = tally_new_file_open_output(
-	    o->path, o->is_private, &o->file, &o->msg);
+	err = tally_new_file_open_output(o->path,
+	    o->is_private ? o->mode & S_IRWXU : o->mode, &o->file, &o->msg);
 	if (err)
 		return err;
 	o->fd = o->file.fd;
 	o->is_new_file = true;
-	if (!o->file.is_in_place && fchmod(o->fd, out_mode(o)) < 0)
-		return tally_fail_errno(&o->msg, "set the mode of", o->path);
 	return 0;
 }
 
@@ -336,21 +319,43 @@ static int blob_stream(
 	return err;
 }
 
-/* Close the output of a download that ended with err, and report the result. */
-static int get_finish(struct cli *c, struct blob_out *o, int err)
+/* Explain a mode that allows less than the replaced file or the source did. */
+static void report_mode(const struct cli *c, const struct blob_out *o)
 {
-	out_close(o, !err);
-	if (o->err)
-		return cli_fail(c, c->subject, TALLY_EIO, o->msg.text);
-	if (!err && o->narrowed_mode)
-		cli_report_narrowed(c, o->path, o->narrowed_mode);
-	return err ? cli_fail(c, c->subject, err, c->response.error.text)
-		   : CLI_DONE;
+	const mode_t expected = o->file.old_mode ? o->file.old_mode : o->mode;
+	const mode_t lost = expected & ~o->file.mode;
+
+	if (o->is_private && lost & (S_IRWXG | S_IRWXO))
+		cli_report_narrowed(c, o->path, o->file.mode);
+	else if (lost && !c->given[CLI_JSON])
+		(void)fprintf(stderr,
+		    "tally: %s has the mode %04o instead of %04o, "
+		    "because of its source or the umask\n",
+		    o->path, (unsigned)o->file.mode, (unsigned)expected);
 }
 
-int cli_download(struct cli *c, const char *path, bool is_private)
+/* Close the output of a download that ended with err, and report the result.
+ * command and operand would write the same data to standard output. */
+static int get_finish(struct cli *c, struct blob_out *o, int err,
+    const char *command, const char *operand)
 {
-	struct blob_out o = {.path = path, .fd = -1, .is_private = is_private};
+	out_close(o, !err);
+	if (o->err == TALLY_EEXIST && o->path)
+		return cli_fail_replace(c, o->msg.text,
+		    &(struct cli_redirection){command, operand, NULL, o->path});
+	if (o->err)
+		return cli_fail(c, c->subject, TALLY_EIO, o->msg.text);
+	if (err)
+		return cli_fail(c, c->subject, err, c->response.error.text);
+	if (o->is_new_file && !o->file.is_in_place)
+		report_mode(c, o);
+	return CLI_DONE;
+}
+
+int cli_download(struct cli *c, const char *path, mode_t mode, bool is_private)
+{
+	struct blob_out o = {
+	    .path = path, .fd = -1, .mode = mode, .is_private = is_private};
 	struct tally_request request = {
 	    .raw = true, .deadline_ms = blob_deadline_ms(c)};
 
@@ -360,13 +365,14 @@ int cli_download(struct cli *c, const char *path, bool is_private)
 		return cli_misuse(c, c->subject,
 		    "a blob cannot be printed as JSON; omit --json, or use "
 		    "`tally dump`");
-	return get_finish(c, &o, blob_stream(c, &request, &o));
+	return get_finish(c, &o, blob_stream(c, &request, &o), "get", c->name);
 }
 
 int cli_backup_download(struct cli *c)
 {
 	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL,
 	    .fd = -1,
+	    .mode = 0600, /* a backup has the data of every user */
 	    .is_private = true};
 	struct tally_request request = {.deadline_ms = blob_deadline_ms(c)};
 	int err;
@@ -376,12 +382,11 @@ int cli_backup_download(struct cli *c)
 	if (!o.path && isatty(STDOUT_FILENO))
 		return cli_misuse(c, c->args[0],
 		    "a backup is binary; give a FILE or redirect the output");
-	(void)umask(077); /* a backup has the data of every user */
 	call_put_text(&c->call, "id", cli_backup_name(c->args[0]));
 	err = call_encode(&c->call, &request, &c->response.error);
 	if (!err)
 		err = tally_stream(c->t, &request, on_part, &o, &c->response);
-	return get_finish(c, &o, err);
+	return get_finish(c, &o, err, "backup download", c->args[0]);
 }
 
 /* --- verify */

@@ -43,7 +43,8 @@ static int entry_stat(struct cli *c, struct tally_attr *out)
 }
 
 /* Download the entry that c names. c->response.etag is then its revision. */
-static int entry_fetch(struct cli *c, const char *file, bool is_private)
+static int entry_fetch(
+    struct cli *c, const char *file, mode_t mode, bool is_private)
 {
 	struct tally_errmsg msg;
 
@@ -51,7 +52,7 @@ static int entry_fetch(struct cli *c, const char *file, bool is_private)
 	call_put_text(&c->call, "key", c->path);
 	return call_set_space(&c->call, c->space, &msg)
 		   ? cli_misuse(c, c->name, msg.text)
-		   : cli_download(c, file, is_private);
+		   : cli_download(c, file, mode, is_private);
 }
 
 static int entry_store(
@@ -140,10 +141,18 @@ void cli_report_narrowed(const struct cli *c, const char *copy, mode_t mode)
 
 int cli_get_file(struct cli *c, const char *file)
 {
+	struct tally_attr attr;
+	const int err = entry_stat(c, &attr);
 	bool is_private;
-	const int status = find_privacy(c, &is_private);
+	int status;
 
-	return status ? status : entry_fetch(c, file, is_private);
+	if (err)
+		return cli_fail(c, c->name, err, c->response.error.text);
+	status = find_privacy(c, &is_private);
+	if (status)
+		return status;
+	return entry_fetch(
+	    c, file, attr.mode & 0777 & ~cli_umask(), is_private);
 }
 
 /* Check the entry that c names before it receives private contents. An existing
@@ -217,6 +226,26 @@ static int take_name(struct cli *c, const char *word)
 					    : CLI_DONE;
 }
 
+/* Refuse word, by which c names an entry, if it is also an existing local path.
+ * other is the other operand. */
+static int check_unambiguous(
+    const struct cli *c, const char *word, const char *other)
+{
+	struct stat st;
+	char *text;
+	int status;
+
+	/* Only one operand can be local. */
+	if (*word == '/' || cli_is_local(other) || lstat(word, &st) < 0)
+		return CLI_DONE;
+	text = tally_format("this also exists locally; write ./%s for the "
+			    "local path, or /%s/%s for the entry",
+	    word, tally_space_name(c->space), word);
+	status = cli_misuse(c, word, text);
+	free(text);
+	return status;
+}
+
 /* Store a file as the entry to. */
 static int copy_in(struct cli *c, const struct cli_source *from, const char *to)
 {
@@ -236,17 +265,15 @@ static int copy_out(struct cli *c, mode_t mode, const char *to)
 	struct cli_source from = {.mode = mode};
 	int status;
 
-	if (cli_is_local(to)) {
-		(void)umask(cli_umask() | (~mode & 077));
+	if (cli_is_local(to))
 		return cli_get_file(c, to);
-	}
 	status = find_privacy(c, &from.is_private);
 	if (status)
 		return status;
 	if (tally_file_scratch(NULL, tally_tmpdir(), &from.fd, &msg))
 		return cli_fail(c, NULL, TALLY_EIO, msg.text);
 	(void)snprintf(file, sizeof(file), "/proc/self/fd/%d", from.fd);
-	status = entry_fetch(c, file, false);
+	status = entry_fetch(c, file, 0600, false);
 	if (!status)
 		status = copy_in(c, &from, to);
 	(void)close(from.fd);
@@ -301,8 +328,10 @@ static int copy_entry(struct cli *c, const char *from, const char *to)
 	}
 	if (err)
 		return cli_fail(c, c->name, err, c->response.error.text);
-	if (attr.kind != TALLY_KIND_DIR)
-		return copy_out(c, attr.mode, to);
+	if (attr.kind != TALLY_KIND_DIR) {
+		status = check_unambiguous(c, from, to);
+		return status ? status : copy_out(c, attr.mode, to);
+	}
 	if (cli_is_local(to))
 		(void)tally_fail(&msg, 0,
 		    "this is a directory; use `tally export %s %s`", to,
@@ -339,6 +368,8 @@ int cli_copy(struct cli *c)
 	char *target;
 	int status = cli_is_local(to) ? CLI_DONE : take_name(c, to);
 
+	if (!status && !cli_is_local(to))
+		status = check_unambiguous(c, to, from);
 	if (status)
 		return status;
 	if (strcmp(to, "/") == 0)
@@ -402,7 +433,7 @@ static int check_out(struct cli *c, const char *file, struct check_in *out)
 		return cli_fail(c, c->name, TALLY_ETOOBIG,
 		    "this is too large to edit; use `tally get` and `tally "
 		    "set`");
-	status = entry_fetch(c, file, false);
+	status = entry_fetch(c, file, 0600, false);
 	(void)snprintf(
 	    out->etag, sizeof(out->etag), "\"%" PRIu64 "\"", c->response.etag);
 	opts->if_match = out->etag;

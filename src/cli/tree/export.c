@@ -187,20 +187,20 @@ static bool set_mark(const char *name)
 	       lsetxattr(name, TALLY_FILE_STORE_MARK, "", 0, 0) == 0;
 }
 
-static void warn_of_unmarked_links(struct export_job *x, int error)
+static void warn_of_unmarked(struct export_job *x, int error)
 {
 	if (x->has_warned)
 		return;
 	x->has_warned = true;
 	(void)fprintf(stderr,
-	    "tally: warning: cannot mark the symbolic links in %s as exported "
+	    "tally: warning: cannot mark the links and FIFOs in %s as exported "
 	    "(%s); check them before you write there as root\n",
 	    x->path, strerror(error));
 }
 
-/* Keep later commands from taking the link for root's own. Only root can set
+/* Keep later commands from taking the entry for root's own. Only root can set
  * the mark, and only on a file system with extended attributes. */
-static int mark_link(struct export_job *x, const struct dump_record *r)
+static int mark_entry(struct export_job *x, const struct dump_record *r)
 {
 	const size_t skip = strlen(x->prefix);
 	char *name = tally_memdup(r->key.p + skip, r->key.len - skip);
@@ -209,13 +209,20 @@ static int mark_link(struct export_job *x, const struct dump_record *r)
 	int err = 0;
 
 	if (error == ENOTSUP || error == EPERM) { /* EPERM: in a container */
-		warn_of_unmarked_links(x, error);
+		warn_of_unmarked(x, error);
 	} else if (error) {
-		err = tally_fail_errno(&msg, "mark", "the link as exported");
+		err = tally_fail_errno(&msg, "mark", "the entry as exported");
 		(void)unlink(name);
 	}
 	free(name);
 	return err ? bulk_fail(x->cli, r->key, err, msg.text) : CLI_DONE;
+}
+
+/* A link could redirect root, and a FIFO could block it. */
+static bool needs_mark(const struct dump_record *r)
+{
+	return geteuid() == 0 &&
+	       (r->kind == TALLY_KIND_SYMLINK || r->kind == TALLY_KIND_FIFO);
 }
 
 static int write_header(struct export_job *x, const struct dump_record *r)
@@ -240,9 +247,8 @@ static int write_header(struct export_job *x, const struct dump_record *r)
 		libarchive.entry_set_uid(x->entry, x->top.st_uid);
 	}
 	rc = libarchive.write_header(x->archive, x->entry);
-	if (rc == ARCHIVE_OK && x->is_directory &&
-	    r->kind == TALLY_KIND_SYMLINK && geteuid() == 0)
-		return mark_link(x, r);
+	if (rc == ARCHIVE_OK && x->is_directory && needs_mark(r))
+		return mark_entry(x, r);
 	/* A name that is not UTF-8 is archived unchanged, with a warning. */
 	return rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && !x->is_directory)
 		   ? CLI_DONE
@@ -391,6 +397,23 @@ static int open_directory(struct export_job *x)
 	return CLI_DONE;
 }
 
+static int fail_replace(
+    const struct export_job *x, const char *why, bool is_gzip, bool is_zstd)
+{
+	char *prefix = tally_format(
+	    "/%s/%s", tally_space_name(bulk_space(x->cli)), x->prefix);
+	struct cli_redirection r = {"export -", prefix, NULL, x->path};
+	int status;
+
+	if (is_gzip)
+		r.filter = "gzip";
+	if (is_zstd)
+		r.filter = "zstd";
+	status = cli_fail_replace(x->cli, why, &r);
+	free(prefix);
+	return status;
+}
+
 static int open_output(struct export_job *x)
 {
 	const bool is_stdout = strcmp(x->path, "-") == 0;
@@ -405,8 +428,11 @@ static int open_output(struct export_job *x)
 	if (is_stdout && isatty(STDOUT_FILENO))
 		return cli_misuse(
 		    x->cli, "-", "refusing to write an archive to a terminal");
-	err = is_stdout ? 0
-			: tally_new_file_open(NULL, x->path, 0, &x->file, &msg);
+	err = is_stdout
+		  ? 0
+		  : tally_new_file_open_output(x->path, 0600, &x->file, &msg);
+	if (err == TALLY_EEXIST)
+		return fail_replace(x, msg.text, is_gzip, is_zstd);
 	if (err)
 		return cli_fail(x->cli, NULL, err, msg.text);
 	/* The names in a pax header are UTF-8. */
