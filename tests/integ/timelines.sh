@@ -120,6 +120,7 @@ test_a_copy_does_not_replace_a_cluster_that_was_idle() {
 	refuses_restore "two copies.*--timeline $old" --from repo
 	restores real --timeline "$old"
 	expect_status 1 tally status --check
+	tally backup status | grep "timeline .*: divergent,"
 	eval "$(tally status | grep -o 'tally backup prune [^`]*' | head -n 1) --yes --force"
 	tally scrub
 	wait_for tally status --check

@@ -62,10 +62,13 @@ static void print_timeline(
 	const bool is_plaintext = cli_flag(t, "not_encrypted");
 	const char *obstacle =
 	    is_plaintext ? ", not encrypted" : ", unreadable";
+	const char *state = cli_field_is(t, "state", "rival")
+				? "divergent"
+				: cli_field(t, "state");
 
 	(void)printf(
 	    "    timeline %s: %s%s, %s backups and %s bases up to %s\n",
-	    cli_field(t, "timeline_id"), cli_field(t, "state"),
+	    cli_field(t, "timeline_id"), state,
 	    cli_flag(t, "readable") ? "" : obstacle, cli_field(t, "backups"),
 	    cli_field(t, "bases"), cli_field(t, "time"));
 	if (is_plaintext)
