@@ -69,7 +69,7 @@ static int run_step(struct job *j)
 	}
 	view = journal_writer_view(a->writer);
 	before = view->archived;
-	if (!err && (!view->is_open || a->facts.revision > before))
+	if (!err && (view->role == WRITER_CLOSED || a->facts.revision > before))
 		err = check_shared_disk(a, &j->msg);
 	if (err || a->must_close)
 		journal_writer_close(a->writer);
@@ -77,7 +77,7 @@ static int run_step(struct job *j)
 		err = journal_writer_step(
 		    a->writer, &a->facts, &a->has_more, &j->msg);
 	view = journal_writer_view(a->writer);
-	if (!err && view->is_writer && view->archived > before)
+	if (!err && view->role == WRITER_WRITING && view->archived > before)
 		metrics_observe(METRIC_H_ARCHIVE_WRITE,
 		    (uint64_t)(tally_clock_mono_ns() - start_ns));
 	return err;
@@ -153,7 +153,7 @@ void archiver_finish_job(struct repo_scheduler *sched)
 	worker_take_result(w);
 	if (a->writer)
 		a->view = *journal_writer_view(a->writer);
-	if (!w->err && a->view.is_open)
+	if (!w->err && a->view.role != WRITER_CLOSED)
 		a->released = MIN(a->view.archived, a->facts.revision);
 	if (w->err == TALLY_EFULL) /* retention may help */
 		retention->due_ms =
@@ -203,7 +203,7 @@ static bool may_change_branch(const struct repo_scheduler *sched)
 	const struct archiver *a = &sched->archiver;
 
 	if (!a->place || !sched->is_active || !sched->node.leader_id ||
-	    a->view.is_copy)
+	    a->view.lineage == WRITER_COPY)
 		return false;
 	return a->worker.err ? a->worker.err == TALLY_ESTALE
 			     : a->view.is_behind || !a->view.generation;
@@ -220,7 +220,7 @@ int scheduler_wait_for_branch(
 	       tally_clock_mono_ms() < until_ms)
 		(void)tally_cond_wait_ms(
 		    &sched->changed, &sched->lock, TICK_MS);
-	if (sched->archiver.view.is_copy)
+	if (sched->archiver.view.lineage == WRITER_COPY)
 		err = tally_fail(msg, TALLY_EIO,
 		    "another copy of this cluster writes to %s; see `tally "
 		    "status`",

@@ -230,7 +230,8 @@ static bool records_revision(
 	if (p != a->place || !archiver_is_vouched_for(a))
 		return false;
 	/* In a bucket, the other nodes would only repeat the writer. */
-	return p->head.known.node || a->view.is_writer || sched->node.is_leader;
+	return p->head.known.node || a->view.role == WRITER_WRITING ||
+	       sched->node.is_leader;
 }
 
 static void follow_place(

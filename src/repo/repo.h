@@ -62,6 +62,18 @@ struct timeline_id {
 	uint8_t key[CRYPT_ID_LEN];
 };
 
+/* Return the time at which a branch began, on the cluster's clock. */
+static inline tally_nsec branch_start_ns(uint32_t branch)
+{
+	return (tally_nsec)branch * NS_PER_S;
+}
+
+/* Return the first branch that begins after time_ns. */
+static inline uint32_t branch_after(tally_nsec time_ns)
+{
+	return (uint32_t)(time_ns / NS_PER_S) + 1;
+}
+
 struct repo {
 	struct repo_opts opts;
 	struct object_store *objects;

@@ -349,7 +349,7 @@ int fix_try_keep(struct replica *r)
 		    .time = {r->f.now_ns, true, 0},
 		    .limits = fix.limits,
 		    .is_leader = true,
-		    .has_archive = view->is_open,
+		    .has_archive = view->role != WRITER_CLOSED,
 		    .writer = *view};
 
 		RUN_MUST(passes < 10);

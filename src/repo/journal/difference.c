@@ -183,6 +183,7 @@ static bool make_difference(struct differ *d, struct journal_effect *e)
 
 void differ_convert(struct differ *d, struct journal_effect *e)
 {
+	tally_assert(journal_is_about_chunk(e) && e->kind != JOURNAL_RENAMED);
 	if (make_difference(d, e))
 		d->data_bytes += e->data.len;
 	else

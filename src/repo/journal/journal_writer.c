@@ -21,13 +21,24 @@ enum {
 	WATCH_MS = 4000,   /* before a timeline is left */
 };
 
+enum end_kind {
+	END_NONE, /* after a skip, or if the timeline is empty */
+	END_BASE,
+	END_SEGMENT,
+};
+
 /* The object that the next segment continues. */
 struct end {
-	struct repo_name
-	    name; /* "" after a skip, or if the timeline is empty */
+	enum end_kind kind;
+	struct repo_name name;
 	uint64_t revision;
 	tally_nsec time_ns, clock_ns;
-	bool is_base;
+};
+
+/* A revision for which the writer waits. Waits overlap, in any state. */
+struct wait {
+	uint64_t revision;
+	tally_msec since_ms;
 };
 
 struct journal_writer {
@@ -38,25 +49,53 @@ struct journal_writer {
 	bool is_probed;
 
 	struct end end;
-	struct end base;    /* the newest, when the writer was opened */
-	bool is_confirmed;  /* the store has the same revision as the end */
-	uint64_t stored;    /* the highest revision seen in the location */
-	uint64_t lost_head; /* whose loss has been reported */
-	uint64_t skipped;   /* the last revision that was given up */
-	uint64_t pending;   /* a revision that has waited since pending_ms */
-	uint64_t stuck;     /* cannot be supplied, since stuck_ms */
-	tally_msec pending_ms, stuck_ms, written_ms;
+	struct end base;   /* the newest, when the writer was opened */
+	bool is_confirmed; /* the store has the same revision as the end */
+	tally_msec written_ms;
 
-	uint64_t foreign; /* a revision of this branch under another key */
-	/* A revision that the location had before awaited_ms. */
-	uint64_t awaited;
-	tally_msec awaited_ms;
+	/* Revisions, or 0. */
+	uint64_t stored;         /* the highest seen in the location */
+	uint64_t lost_head;      /* whose loss has been reported */
+	uint64_t last_skipped;   /* the end never returns to an earlier one */
+	uint64_t other_keys_end; /* of this branch under other keys */
+
+	struct wait unarchived; /* in the store, but not yet in the location */
+	struct wait unapplied;  /* in the location, but not yet in the store */
+	struct wait missing; /* in neither the location nor the local journal */
+
 	uint32_t free_branch; /* follows all that the location shows */
-	/* The end when it proved to be another history's, and since when. */
-	bool is_stale;
-	struct timeline_mark stale;
-	tally_msec stale_ms;
+	/* The end and the time on entering WRITER_DIVERGED. */
+	struct timeline_mark diverged_end;
+	tally_msec diverged_ms;
 };
+
+/* --- states */
+
+#define TO(state) (1U << (state))
+
+static void set_role(struct journal_writer *w, enum writer_role to)
+{
+	static const unsigned next[] = {
+	    [WRITER_CLOSED] = TO(WRITER_FOLLOWING),
+	    [WRITER_FOLLOWING] = TO(WRITER_CLOSED) | TO(WRITER_WRITING),
+	    [WRITER_WRITING] = TO(WRITER_CLOSED) | TO(WRITER_FOLLOWING),
+	};
+
+	tally_assert(to == w->view.role || next[w->view.role] & TO(to));
+	w->view.role = to;
+}
+
+static void set_lineage(struct journal_writer *w, enum writer_lineage to)
+{
+	static const unsigned next[] = {
+	    [WRITER_CONTINUES] = TO(WRITER_DIVERGED),
+	    [WRITER_DIVERGED] = TO(WRITER_CONTINUES) | TO(WRITER_COPY),
+	    [WRITER_COPY] = TO(WRITER_CONTINUES),
+	};
+
+	tally_assert(to == w->view.lineage || next[w->view.lineage] & TO(to));
+	w->view.lineage = to;
+}
 
 struct journal_writer *journal_writer_new(
     struct repo *r, const struct repo_origin *origin)
@@ -75,7 +114,7 @@ void journal_writer_free(struct journal_writer *w)
 
 void journal_writer_close(struct journal_writer *w)
 {
-	w->view.is_open = w->view.is_writer = false;
+	set_role(w, WRITER_CLOSED);
 }
 
 const struct writer_view *journal_writer_view(const struct journal_writer *w)
@@ -88,23 +127,23 @@ const struct writer_view *journal_writer_view(const struct journal_writer *w)
 static struct end end_of_segment(
     const struct timeline_id *t, const struct segment *s)
 {
-	return (struct end){segment_name(t, s->level, s->first), s->last,
-	    s->time_ns, s->clock_ns, false};
+	return (struct end){END_SEGMENT, segment_name(t, s->level, s->first),
+	    s->last, s->time_ns, s->clock_ns};
 }
 
 static struct end end_of_base(const struct manifest *m)
 {
-	return (struct end){manifest_name(m), m->state.revision, m->created_ns,
-	    m->state.clock_ns, true};
+	return (struct end){END_BASE, manifest_name(m), m->state.revision,
+	    m->created_ns, m->state.clock_ns};
 }
 
 static void set_end(struct journal_writer *w, struct end end)
 {
 	w->end = end;
-	w->is_confirmed = !*end.name.s;
+	w->is_confirmed = end.kind == END_NONE;
 	w->view.archived = end.revision;
-	w->view.covered_ns = *end.name.s ? end.time_ns : 0;
-	if (*end.name.s)
+	w->view.covered_ns = end.kind != END_NONE ? end.time_ns : 0;
+	if (end.kind != END_NONE)
 		w->stored = MAX(w->stored, end.revision);
 }
 
@@ -120,11 +159,13 @@ static void skip(struct journal_writer *w, const struct writer_facts *f,
     uint64_t last, const char *why)
 {
 	const uint64_t first = w->end.revision + 1;
-	const bool has_base = *w->base.name.s && w->base.revision >= first;
+	const bool has_base =
+	    w->base.kind != END_NONE && w->base.revision >= first;
 
+	tally_assert(last >= first);
 	if (has_base)
 		last = w->base.revision;
-	if (*w->end.name.s) {
+	if (w->end.kind != END_NONE) {
 		w->view.holes++;
 		(void)tally_fail(&w->view.hole, 0,
 		    "revisions %" PRIu64 " to %" PRIu64
@@ -132,7 +173,7 @@ static void skip(struct journal_writer *w, const struct writer_facts *f,
 		    first, last, why);
 	}
 	w->view.generation++;
-	w->skipped = last;
+	w->last_skipped = last;
 	set_end(w, has_base
 		       ? w->base
 		       : (struct end){.revision = last, .time_ns = f->time_ns});
@@ -158,12 +199,12 @@ static struct end find_end(struct journal_writer *w,
 	for (size_t i = 0; i < t->count; i++)
 		if (t->segments[i].last && t->segments[i].last >= end.revision)
 			end = end_of_segment(&t->id, &t->segments[i]);
-	if (end.revision >= w->skipped)
+	if (end.revision >= w->last_skipped)
 		return end;
-	return w->base.revision >= w->skipped
-		   ? w->base
-		   : (struct end){
-			 .revision = w->skipped, .time_ns = f->time_ns};
+	/* Revisions that were given up are not reported a second time. */
+	if (w->base.revision >= w->last_skipped)
+		return w->base;
+	return (struct end){.revision = w->last_skipped, .time_ns = f->time_ns};
 }
 
 /* In a new timeline, the head is that of the previous one. */
@@ -206,33 +247,53 @@ static void adopt(struct journal_writer *w, const struct writer_facts *f,
 	w->stored = reach;
 	set_end(w, end);
 	take_mark(w, &t->mark);
-	w->view.is_open = true;
+	if (w->view.role == WRITER_CLOSED)
+		set_role(w, WRITER_FOLLOWING);
+}
+
+static bool may_be_of_branch(
+    const struct timeline_summary *s, uint32_t branch, tally_nsec now_ns)
+{
+	if (s->is_readable)
+		return s->branch == branch;
+	/* Without its key, only the time of its last backup or base is known. A
+	 * future time would also match every new branch, without end. */
+	return s->newest_ns >= branch_start_ns(branch) &&
+	       s->newest_ns <= now_ns;
 }
 
 /* Find how far this branch has got under other keys. Their segments may be
  * unreadable, but a store that lacks their revisions was rolled back too. */
-static int find_foreign(struct journal_writer *w, const struct writer_facts *f,
-    const struct catalog *c, struct tally_errmsg *msg)
+static int find_other_keys_end(struct journal_writer *w,
+    const struct writer_facts *f, const struct catalog *c,
+    struct tally_errmsg *msg)
 {
 	struct timeline_summary *list;
 	const size_t count = catalog_timelines(c, w->id.cluster, &list);
 	uint64_t first;
 	int err = 0;
 
-	w->foreign = 0;
+	w->other_keys_end = 0;
 	for (const struct timeline_summary *s = list; !err && s < list + count;
 	     s++) {
 		if (timeline_id_eq(&s->id, &w->id) ||
-		    (s->is_readable
-			    ? s->branch != w->view.branch
-			    : s->newest_ns / NS_PER_S < w->view.branch ||
-				  s->newest_ns > f->time_ns))
+		    !may_be_of_branch(s, w->view.branch, f->time_ns))
 			continue;
 		err = timeline_peek_end(w->repo, &s->id, &first, msg);
-		w->foreign = MAX(w->foreign, first);
+		w->other_keys_end = MAX(w->other_keys_end, first);
 	}
 	free(list);
 	return err;
+}
+
+/* Return a branch that begins after everything that is known. */
+static uint32_t find_free_branch(const struct journal_writer *w,
+    const struct writer_facts *f, uint32_t last_branch, tally_nsec written_ns)
+{
+	const uint32_t known = MAX(last_branch, w->view.branch);
+	const tally_nsec latest_ns = MAX(f->time_ns, written_ns);
+
+	return branch_after(MAX(branch_start_ns(known), latest_ns));
 }
 
 static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
@@ -259,15 +320,14 @@ static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
 	if (!err)
 		err = timeline_load(r, &c, &t, msg);
 	if (!err)
-		err = find_foreign(w, f, &c, msg);
+		err = find_other_keys_end(w, f, &c, msg);
 	if (!err)
 		adopt(w, f, &c, &t);
 	last_branch = catalog_last_branch(&c, w->id.cluster);
 	w->free_branch =
-	    1 + (uint32_t)MAX(MAX(last_branch, w->view.branch),
-		    MAX(f->time_ns, timeline_written_ns(&t, &c)) / NS_PER_S);
+	    find_free_branch(w, f, last_branch, timeline_written_ns(&t, &c));
 	/* The store is from before a branch, and its timeline has expired. */
-	if (!err && !*w->end.name.s && last_branch > w->view.branch)
+	if (!err && w->end.kind == END_NONE && last_branch > w->view.branch)
 		err = TALLY_ESTALE;
 	timeline_fini(&t);
 	catalog_fini(&c);
@@ -291,7 +351,7 @@ static int follow(struct journal_writer *w, const struct writer_facts *f,
 			return tally_fail(msg, err, "%s", why.text);
 		else
 			set_end(w, end_of_segment(&w->id, &s));
-		w->view.is_writer = false;
+		set_role(w, WRITER_FOLLOWING);
 		segment_fini(&s);
 	}
 }
@@ -305,7 +365,7 @@ static int confirm(struct journal_writer *w, const struct writer_facts *f,
 	if (w->is_confirmed)
 		return 0;
 	err = segment_check_history(w->origin.store, w->end.revision,
-	    w->end.clock_ns, !w->end.is_base, msg);
+	    w->end.clock_ns, w->end.kind == END_SEGMENT, msg);
 	w->is_confirmed = !err && f->revision >= w->end.revision;
 	return err;
 }
@@ -317,9 +377,9 @@ static int refresh(struct journal_writer *w, const struct writer_facts *f,
 	uint64_t size;
 	int err = follows ? follow(w, f, msg) : 0;
 
-	if (!err && *w->end.name.s)
+	if (!err && w->end.kind != END_NONE)
 		err = object_stat(w->repo->objects, w->end.name.s, &size, msg);
-	else if (!err && !w->view.is_writer)
+	else if (!err && w->view.role != WRITER_WRITING)
 		err = TALLY_ENOTFOUND;
 	if (err == TALLY_ENOTFOUND)
 		err = open_timeline(w, f, msg);
@@ -335,17 +395,15 @@ static int on_missing(struct journal_writer *w, const struct writer_facts *f,
 	const uint64_t first = w->end.revision + 1;
 	int err;
 
-	w->view.is_writer = false;
-	w->pending_ms = f->now_ms;
-	if (w->stuck != first) {
-		w->stuck = first;
-		w->stuck_ms = f->now_ms;
-	}
+	set_role(w, WRITER_FOLLOWING);
+	w->unarchived.since_ms = f->now_ms;
+	if (w->missing.revision != first)
+		w->missing = (struct wait){first, f->now_ms};
 	err = open_timeline(w, f, msg);
 	if (err || w->end.revision + 1 != first)
 		return err;
-	if (f->is_alone || !*w->end.name.s ||
-	    f->now_ms - w->stuck_ms >= SKIP_MS)
+	if (f->is_alone || w->end.kind == END_NONE ||
+	    f->now_ms - w->missing.since_ms >= SKIP_MS)
 		skip(w, f, next - 1, why->text);
 	return 0;
 }
@@ -354,19 +412,25 @@ static int write_segment(struct journal_writer *w, const struct writer_facts *f,
     bool *out_has_more, struct tally_errmsg *msg)
 {
 	struct segment s = {.first = w->end.revision + 1,
-	    .previous_clock_ns = w->end.is_base ? 0 : w->end.clock_ns};
+	    .previous_clock_ns = w->end.kind == END_BASE ? 0 : w->end.clock_ns};
 	struct tally_errmsg why = {""};
 	uint64_t next = 0;
-	int err = segment_append(w->repo, &w->id, &w->origin, &s, &next, &why);
+	int err;
 
+	tally_assert(w->view.role != WRITER_CLOSED);
+	tally_assert(w->is_confirmed || f->revision < w->end.revision);
+	err = segment_append(w->repo, &w->id, &w->origin, &s, &next, &why);
 	segment_fini(&s);
 	if (err == TALLY_ENODATA)
 		return on_missing(w, f, next, &why, msg);
-	w->view.is_writer = !err;
+	if (err == TALLY_EEXIST) {
+		set_role(w, WRITER_FOLLOWING);
+		return follow(w, f, msg);
+	}
 	if (err)
-		return err == TALLY_EEXIST
-			   ? follow(w, f, msg)
-			   : tally_fail(msg, err, "%s", why.text);
+		return tally_fail(msg, err, "%s", why.text);
+	tally_assert(s.last > w->end.revision);
+	set_role(w, WRITER_WRITING);
 	set_end(w, end_of_segment(&w->id, &s));
 	w->is_confirmed = true;
 	*out_has_more = s.last < f->revision;
@@ -375,40 +439,53 @@ static int write_segment(struct journal_writer *w, const struct writer_facts *f,
 	return 0;
 }
 
+static bool segment_is_due(
+    const struct journal_writer *w, const struct writer_facts *f)
+{
+	if (f->is_urgent)
+		return true;
+	if (w->view.role == WRITER_WRITING)
+		return f->now_ms - w->written_ms >= SEGMENT_MS;
+	return f->is_alone || f->now_ms - w->unarchived.since_ms >= TAKEOVER_MS;
+}
+
 static int advance(struct journal_writer *w, const struct writer_facts *f,
     bool *out_has_more, struct tally_errmsg *msg)
 {
 	int err;
 
-	if (w->pending <= w->end.revision) {
-		w->pending = f->revision;
-		w->pending_ms = f->now_ms;
-	}
-	if (!f->is_urgent &&
-	    (w->view.is_writer
-		    ? f->now_ms - w->written_ms < SEGMENT_MS
-		    : !f->is_alone && f->now_ms - w->pending_ms < TAKEOVER_MS))
+	if (w->unarchived.revision <= w->end.revision)
+		w->unarchived = (struct wait){f->revision, f->now_ms};
+	if (!segment_is_due(w, f))
 		return 0;
-	err = refresh(w, f, !w->view.is_writer, msg);
-	if (err || w->end.revision >= (f->is_urgent ? f->revision : w->pending))
+	err = refresh(w, f, w->view.role != WRITER_WRITING, msg);
+	if (err || w->end.revision >=
+		       (f->is_urgent ? f->revision : w->unarchived.revision))
 		return err;
 	return write_segment(w, f, out_has_more, msg);
+}
+
+/* The nodes take turns, so that one mark is stored: first the writer, then the
+ * leader, then the other nodes. */
+static tally_msec mark_delay_ms(
+    const struct journal_writer *w, const struct writer_facts *f)
+{
+	if (w->view.role == WRITER_WRITING || f->is_alone)
+		return 0;
+	return f->is_leader ? TAKEOVER_MS : 2 * TAKEOVER_MS;
 }
 
 static bool mark_is_due(
     const struct journal_writer *w, const struct writer_facts *f)
 {
-	const tally_nsec slack_ns =
-	    w->view.is_writer || f->is_alone
-		? 0
-		: (tally_nsec)TAKEOVER_MS * NS_PER_MS * (f->is_leader ? 1 : 2);
+	tally_nsec due_ns;
 
 	if (!f->is_current || f->revision != w->end.revision)
 		return false;
-	return f->is_urgent ? f->time_ns > w->view.covered_ns
-			    : f->time_ns >= policy_mark_due_ns(w->end.time_ns,
-						w->view.covered_ns) +
-						slack_ns;
+	if (f->is_urgent)
+		return f->time_ns > w->view.covered_ns;
+	due_ns = policy_mark_due_ns(w->end.time_ns, w->view.covered_ns);
+	return f->time_ns >= due_ns + mark_delay_ms(w, f) * NS_PER_MS;
 }
 
 /* While nothing changes, extend the time that the archive is known to cover. */
@@ -430,6 +507,8 @@ static int write_mark(struct journal_writer *w, const struct writer_facts *f,
 	take_mark(w, &mark);
 	if (!mark_is_due(w, f))
 		return 0;
+	tally_assert(w->view.role != WRITER_CLOSED);
+	tally_assert(w->is_confirmed);
 	mark = (struct timeline_mark){f->revision, f->time_ns};
 	err = mark_put(w->repo, &w->id, &mark, msg);
 	if (!err)
@@ -439,33 +518,49 @@ static int write_mark(struct journal_writer *w, const struct writer_facts *f,
 
 /* --- branches */
 
+/* Return the last revision of this branch in the location, under any key. */
+static uint64_t branch_end(const struct journal_writer *w)
+{
+	return MAX(w->end.revision, w->other_keys_end);
+}
+
+/* A store that merely lagged would have the revision after a later barrier. */
+static bool is_rolled_back(
+    const struct journal_writer *w, const struct writer_facts *f)
+{
+	return f->revision < w->unapplied.revision &&
+	       f->barrier_ms > w->unapplied.since_ms;
+}
+
 /* Decide what follows from an end that is another history's. */
-static int on_stale(struct journal_writer *w, const struct writer_facts *f,
+static int on_diverged(struct journal_writer *w, const struct writer_facts *f,
     struct tally_errmsg *msg)
 {
 	struct writer_view *v = &w->view;
 
-	if (!w->is_stale) {
-		w->is_stale = true;
-		w->stale =
+	if (v->lineage == WRITER_CONTINUES) {
+		set_lineage(w, WRITER_DIVERGED);
+		w->diverged_end =
 		    (struct timeline_mark){w->end.revision, v->covered_ns};
-		w->stale_ms = f->now_ms;
+		w->diverged_ms = f->now_ms;
 	}
-	v->is_copy |= w->end.revision > w->stale.revision ||
-		      v->covered_ns > w->stale.time_ns;
+	if (w->end.revision > w->diverged_end.revision ||
+	    v->covered_ns > w->diverged_end.time_ns)
+		set_lineage(w, WRITER_COPY);
 	v->archived = 0; /* none of this history is archived there */
-	if (v->is_copy)
+	if (v->lineage == WRITER_COPY)
 		return tally_fail(msg, TALLY_ESTALE,
 		    "another copy of this cluster writes there; stop that and "
 		    "restart this node, or give this copy its own cluster ID "
 		    "with `tally recover`");
-	if (f->now_ms - w->stale_ms >= WATCH_MS)
+	if (f->now_ms - w->diverged_ms >= WATCH_MS)
 		v->next_branch = w->free_branch;
 	return tally_fail(msg, TALLY_ESTALE,
 	    "this node's data was rolled back; a new timeline is about to "
 	    "begin");
 }
 
+/* Return to the initial states. Only the counters continue. */
 static void change_branch(struct journal_writer *w)
 {
 	*w = (struct journal_writer){.repo = w->repo,
@@ -485,26 +580,26 @@ int journal_writer_step(struct journal_writer *w, const struct writer_facts *f,
 		change_branch(w);
 	*out_has_more = false;
 	w->view.next_branch = 0;
-	if (f->revision >= w->awaited) { /* as seen by an earlier step */
-		w->awaited = MAX(w->end.revision, w->foreign);
-		w->awaited_ms = f->now_ms;
-	}
-	err = w->view.is_open ? 0 : open_timeline(w, f, msg);
+	/* An earlier step saw this revision, so it was committed before now. */
+	if (f->revision >= w->unapplied.revision)
+		w->unapplied = (struct wait){branch_end(w), f->now_ms};
+	err = w->view.role == WRITER_CLOSED ? open_timeline(w, f, msg) : 0;
 	if (!err)
 		err = confirm(w, f, msg);
-	if (!err && f->revision < w->awaited && f->barrier_ms > w->awaited_ms)
+	if (!err && is_rolled_back(w, f))
 		err = TALLY_ESTALE;
 	if (!err && f->revision > w->end.revision)
 		err = advance(w, f, out_has_more, msg);
 	if (!err && mark_is_due(w, f))
 		err = write_mark(w, f, msg);
-	w->view.is_behind =
-	    !err && f->revision < MAX(w->end.revision, w->foreign);
+	w->view.is_behind = !err && f->revision < branch_end(w);
 	if (err == TALLY_ESTALE)
-		err = on_stale(w, f, msg);
+		err = on_diverged(w, f, msg);
 	else if (!err && !w->view.is_behind)
-		w->is_stale = w->view.is_copy = false;
+		set_lineage(w, WRITER_CONTINUES);
 	if (err)
 		journal_writer_close(w);
+	else
+		tally_assert(w->view.archived == w->end.revision);
 	return err;
 }

@@ -19,11 +19,47 @@
  * still, it asks for a new branch, and continues there once the caller has set
  * it in the handle. If it advances, the original is running, and the writer
  * leaves the location alone.
+ *
+ * The two enums below are state machines, whose transitions are asserted. The
+ * location and the facts choose among those drawn here, but cannot cause any
+ * other. These invariants are asserted too:
+ *
+ * - Only an open writer stores a segment or a mark, and never after an end that
+ *   the store has reached without being compared with it.
+ * - The end moves backwards only when the timeline is loaded again.
+ * - An open writer reports exactly its end as archived.
  */
 #ifndef TALLY_REPO_JOURNAL_WRITER_H
 #define TALLY_REPO_JOURNAL_WRITER_H
 
 #include "repo/journal/timeline.h"
+
+/* This node's part in extending the timeline.
+ *
+ *     CLOSED -> FOLLOWING     it has found the end
+ *     FOLLOWING -> WRITING    it has stored a segment
+ *     WRITING -> FOLLOWING    another node has stored one, or the local journal
+ *                             lacks the next revision
+ *     any -> CLOSED           a failure, a new branch, or journal_writer_close
+ */
+enum writer_role {
+	WRITER_CLOSED,
+	WRITER_FOLLOWING,
+	WRITER_WRITING,
+};
+
+/* Whether the store can continue the timeline. Closing does not change it.
+ *
+ *     CONTINUES -> DIVERGED   the location holds another history
+ *     DIVERGED -> COPY        that history has advanced since then
+ *     any -> CONTINUES        a new branch, or a successful step with a store
+ *                             that has every revision of the location
+ */
+enum writer_lineage {
+	WRITER_CONTINUES,
+	WRITER_DIVERGED, /* requests a branch after a few seconds */
+	WRITER_COPY,     /* never requests one */
+};
 
 /* What the node knows at the start of a step. */
 struct writer_facts {
@@ -45,8 +81,8 @@ struct writer_facts {
 /* The writer's state, for the retention worker and for status. A plain value.
  */
 struct writer_view {
-	bool is_open;
-	bool is_writer;
+	enum writer_role role;
+	enum writer_lineage lineage;
 	uint64_t archived; /* the last revision that needs no further write */
 	tally_nsec covered_ns; /* every change up to this time is archived */
 	uint64_t generation;
@@ -59,7 +95,6 @@ struct writer_view {
 	bool is_behind;
 	uint32_t branch;      /* that it writes */
 	uint32_t next_branch; /* that it asks for, or 0 */
-	bool is_copy;         /* another history is advancing in its timeline */
 };
 
 struct journal_writer;

@@ -188,6 +188,9 @@ int segment_create(struct repo *r, const struct timeline_id *t,
 	struct tally_buf object = tally_buf(FRAME_RAW_MAX);
 	int err;
 
+	/* Readers would reject it, and its name would be taken. */
+	tally_assert(s->frames);
+	tally_assert(s->level < SEGMENT_LEVELS);
 	tally_buf_le64(&raw, s->last);
 	tally_buf_le64(&raw, (uint64_t)s->time_ns);
 	tally_buf_le64(&raw, (uint64_t)s->clock_ns);
@@ -225,6 +228,17 @@ static int append_frame(struct tally_bytes raw, bool is_last, void *arg)
 	return 0;
 }
 
+/* The parts will be deleted, so the result must hold exactly their revisions,
+ * under a name that none of them has. */
+static void assert_mergeable(const struct segment *const *parts, size_t n)
+{
+	for (size_t i = 0; i < n; i++) {
+		tally_assert(!parts[i]->is_corrupt && parts[i]->frames == 1);
+		tally_assert(parts[i]->level == parts[0]->level);
+		tally_assert(!i || parts[i]->first == parts[i - 1]->last + 1);
+	}
+}
+
 int segment_merge(struct repo *r, const struct timeline_id *t,
     const struct segment *const *parts, size_t n, struct tally_errmsg *msg)
 {
@@ -238,6 +252,8 @@ int segment_merge(struct repo *r, const struct timeline_id *t,
 	struct tally_buf body = tally_buf(FRAME_RAW_MAX);
 	int err = 0;
 
+	tally_assert(r->lock);
+	assert_mergeable(parts, n);
 	tally_buf_init(&s.chunks, SIZE_MAX);
 	for (size_t i = 0; !err && i < n; i++) {
 		err = segment_read(r, t, parts[i], append_frame, &raw, msg);

@@ -303,6 +303,7 @@ static int put_chunks(struct building *b)
 	struct tally_buf repaired = tally_buf(SIZE_MAX);
 	int err = 0;
 
+	tally_assert(b->repo->lock);
 	tally_buf_reset(&b->segment->chunks);
 	for (size_t at = 0; !err && at < b->hashes.len; at += BLOB_HASH_LEN)
 		err = put_chunk(b, b->hashes.p + at, &repaired);
@@ -363,6 +364,7 @@ int segment_append(struct repo *r, const struct timeline_id *t,
 	window_close(&b.window);
 	if (!err)
 		err = flush(&b);
+	tally_assert(err || s->last >= s->first);
 	if (!err)
 		err = b.hashes.len ? store_with_chunks(&b)
 				   : segment_create(r, t, s,

@@ -167,9 +167,9 @@ static int on_segment(const char *name, uint64_t size, void *arg)
 	struct loading *l = arg;
 	struct segment s;
 
-	return parse_name(&l->found.id, name, &s)
-		   ? request(l, s.level, s.first, size ? size : UINT64_MAX)
-		   : 0;
+	if (!parse_name(&l->found.id, name, &s))
+		return 0;
+	return request(l, s.level, s.first, size ? size : UINT64_MAX);
 }
 
 struct peek {
@@ -333,8 +333,8 @@ tally_nsec timeline_written_ns(
 bool timeline_is_divergent(const struct timeline *t, const struct catalog *c,
     uint32_t branch, uint32_t live)
 {
-	return branch > live ||
-	       (branch < live && timeline_written_ns(t, c) / NS_PER_S >= live);
+	return branch > live || (branch < live && timeline_written_ns(t, c) >=
+						      branch_start_ns(live));
 }
 
 static int compare_ranges(const void *a, const void *b)
@@ -424,6 +424,8 @@ static int walk_frame(struct tally_bytes raw, bool is_last, void *arg)
 		w->expected += !r.is_partial;
 		if (r.revision < w->next)
 			continue;
+		/* A replay neither omits nor repeats a revision. */
+		tally_assert(r.revision == w->next);
 		w->stop = w->fn(&r, w->arg);
 		w->next = w->expected;
 		if (w->stop || (w->next > w->last && (in.left || !is_last)))

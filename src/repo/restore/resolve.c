@@ -746,7 +746,7 @@ static int check_other_journals(const struct search *s)
 	while (!err && (m = next_manifest(s, &at))) {
 		if (!m->is_base || m->status != BACKUP_UNREADABLE ||
 		    !is_cluster(m, s->cluster) ||
-		    backup_id_time(m->id) / NS_PER_S < s->branch ||
+		    backup_id_time(m->id) < branch_start_ns(s->branch) ||
 		    timeline_id_eq(&m->timeline, &checked))
 			continue;
 		checked = m->timeline;

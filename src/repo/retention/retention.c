@@ -237,7 +237,7 @@ static void report_others(struct retention_worker *worker)
 		r->bytes += s->inventory.bytes;
 		if (s->is_divergent)
 			r->divergence_ns = MAX(r->divergence_ns,
-			    (tally_nsec)s->summary.branch * NS_PER_S);
+			    branch_start_ns(s->summary.branch));
 		if (s->is_divergent)
 			(void)tally_fail(&r->blocked, 0,
 			    "another copy of this cluster has written timeline "
@@ -407,7 +407,7 @@ static bool needs_base(struct retention_worker *worker,
 		return false;
 	/* The journal does not record a change of the log format. */
 	return !worker->report.is_sound ||
-	       (f->writer.is_open &&
+	       (f->writer.role != WRITER_CLOSED &&
 		   (base->state.log_format < st->log_format ||
 		       policy_base_is_due(&worker->catalog, s, &f->limits,
 			   st->revision, f->time.ns)));
@@ -452,7 +452,7 @@ static int write_base(struct retention_worker *worker,
     const struct retention_facts *f, struct tally_errmsg *msg)
 {
 	struct snapshot_order order = {.origin = worker->origin,
-	    .yields = !f->is_leader && !f->writer.is_writer,
+	    .yields = !f->is_leader && f->writer.role != WRITER_WRITING,
 	    .is_base = true,
 	    .limits = worker->own.range_count ? limits_id(&f->limits) : 0};
 	const bool is_first = cut_is_usable(worker);
@@ -597,7 +597,7 @@ static int merge(struct retention_worker *worker,
 	size_t from = 0;
 	int err = 0;
 
-	while (!err && f->has_archive && f->writer.is_writer &&
+	while (!err && f->has_archive && f->writer.role == WRITER_WRITING &&
 	       policy_find_merge(&worker->catalog, t, &from, parts)) {
 		if (!lock.repo)
 			err =
@@ -717,7 +717,7 @@ static bool should_delete(
 	/* An idle cluster adds nothing, so it can wait for the next listing. */
 	if (f->revision == worker->scanned[SCAN_CONTENTS].revision)
 		return false;
-	return f->is_leader || f->writer.is_writer;
+	return f->is_leader || f->writer.role == WRITER_WRITING;
 }
 
 /* Report whether the pins must be scanned, whatever that costs. */
@@ -736,7 +736,8 @@ static bool needs_pins(
 	if (f->has_archive && (!r->is_sound || needs_base(worker, f, &st)))
 		return true;
 	/* New segments must be merged, and count towards the limits. */
-	if (f->writer.is_writer && f->writer.archived > r->range.last)
+	if (f->writer.role == WRITER_WRITING &&
+	    f->writer.archived > r->range.last)
 		return true;
 	return should_delete(worker, f);
 }

@@ -100,7 +100,7 @@ const struct retention_report *retention_report(
 static inline bool retention_vouches_for(
     const struct retention_report *report, const struct writer_view *writer)
 {
-	return writer->is_open && report->is_sound &&
+	return writer->role != WRITER_CLOSED && report->is_sound &&
 	       report->generation == writer->generation &&
 	       writer->archived >= report->sound_from;
 }

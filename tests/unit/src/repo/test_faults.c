@@ -265,7 +265,7 @@ static void check_merged(void)
 static void write_last_segment(void)
 {
 	open_archive();
-	RUN_MUST(journal_writer_view(one->writer)->is_writer);
+	RUN_MUST(journal_writer_view(one->writer)->role == WRITER_WRITING);
 }
 
 START_TEST(merging_segments_survives_each_fault)

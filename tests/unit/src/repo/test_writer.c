@@ -55,12 +55,12 @@ START_TEST(another_node_waits_for_the_writer_and_then_takes_over)
 	fix_base(one);
 	set_on_both("1");
 	fix_flush(one);
-	ck_assert(!step(two, 0)->is_writer);
+	ck_assert(step(two, 0)->role != WRITER_WRITING);
 	set_on_both("2");
 	ck_assert_uint_eq(step(two, 0)->archived, 1);
 	ck_assert_uint_eq(step(two, 599)->archived, 1);
 	ck_assert_uint_eq(step(two, 1)->archived, 2);
-	ck_assert(step(two, 0)->is_writer);
+	ck_assert(step(two, 0)->role == WRITER_WRITING);
 	ck_assert_uint_eq(step(one, 1000)->archived, 2);
 	ck_assert_uint_eq(table_count(&memory.objects, "journal/"), 2);
 }
