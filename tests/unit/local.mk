@@ -155,6 +155,7 @@ check_PROGRAMS += \
 	tests/unit/src/repo/test_snapshot \
 	tests/unit/src/repo/test_source \
 	tests/unit/src/repo/test_writer \
+	tests/unit/src/repo/test_writer_steps \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_faults \
 	tests/unit/src/store/test_store_integrity \
@@ -234,6 +235,7 @@ tests_unit_src_repo_test_faults_LDFLAGS = $(fail_ldflags) $(repo_memory_ldflags)
 tests_unit_src_repo_test_diff_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_restore_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_writer_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
+tests_unit_src_repo_test_writer_steps_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 
 # Programs with a fixture of their own.
 tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \
