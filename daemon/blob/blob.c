@@ -36,6 +36,8 @@ void blob_submit(struct blob *b, enum blob_kind kind, struct job *j)
 void blob_hold_later(struct blob *b, bool is_held)
 {
 	pthread_mutex_lock(&b->lock);
+	/* An extra release would cancel the next reader's hold. */
+	tally_assert(is_held || b->holds > 0);
 	b->holds += is_held ? 1U : -1U;
 	pthread_mutex_unlock(&b->lock);
 }
@@ -104,8 +106,11 @@ enum blob_outage blob_outage(struct blob *b)
 int blob_put_local(
     struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
 {
-	int err = chunk_put_shared(b->chunks, hash, data);
+	int err;
 
+	/* With a bucket, a local replica must not count as stored. */
+	tally_assert(!b->offload);
+	err = chunk_put_shared(b->chunks, hash, data);
 	if (!err)
 		tracker_mark(b->tracker, hash, TRACKER_STORED);
 	return err;

@@ -191,6 +191,8 @@ int bucket_view_replace(
 	char name[BUCKET_NAME_LEN];
 	int err;
 
+	/* Every node would reject the list, and with it all uploads. */
+	tally_assert(copies.len % sizeof(struct bucket_copy) == 0);
 	bucket_new_nonce(nonce);
 	list_name(b, nonce, name);
 	err = bucket_io_put(b->io, name, copies);

@@ -27,6 +27,7 @@ struct pass {
 	tally_msec grace_ms;
 	struct bucket_view view;
 	struct tally_buf used; /* sorted hashes */
+	bool is_due; /* the view has been unchanged for the grace period */
 	bool is_round;
 	struct tally_buf next; /* struct bucket_copy[], to be condemned */
 	uint8_t *buf;          /* one chunk */
@@ -102,6 +103,8 @@ static int sweep_spare(
 		tally_buf_put(&p->next, copy, sizeof(*copy));
 		return 0;
 	}
+	/* Until then, an upload may still rely on this copy. */
+	tally_assert(p->is_due);
 	err = bucket_delete_copy(p->bucket, copy);
 	p->stats.removed++;
 	p->stats.removed_bytes += o->size;
@@ -114,7 +117,7 @@ static int sweep_chunk(struct pass *p, const struct bucket_object *o, size_t n)
 	const bool is_used =
 	    chunk_among(p->used.p, p->used.len / BLOB_HASH_LEN, o->copy.hash);
 	size_t live = 0, newest_live = n;
-	bool is_lost;
+	bool is_lost, was_read = false;
 	int err = 0;
 
 	for (size_t i = 0; i < n; i++) {
@@ -123,8 +126,10 @@ static int sweep_chunk(struct pass *p, const struct bucket_object *o, size_t n)
 			newest_live = i;
 		}
 	}
-	if (is_used && live < n && (p->is_round || !live))
+	if (is_used && live < n && (p->is_round || !live)) {
 		err = rescue(p, o, n);
+		was_read = true;
+	}
 	is_lost = err == TALLY_ECORRUPT; /* retain what is left of it */
 	err = is_lost ? 0 : err;
 	for (size_t i = 0; !err && i < n; i++) {
@@ -133,8 +138,12 @@ static int sweep_chunk(struct pass *p, const struct bucket_object *o, size_t n)
 		p->stats.chunks++;
 		p->stats.bytes += o[i].size;
 		p->stats.unused += is_spare;
-		if (p->is_round && is_spare)
-			err = sweep_spare(p, &o[i], is_lost);
+		if (!p->is_round || !is_spare)
+			continue;
+		/* A listing does not prove that the live copy is valid. */
+		if (is_used && bucket_view_condemns(&p->view, &o[i].copy))
+			tally_assert(was_read);
+		err = sweep_spare(p, &o[i], is_lost);
 	}
 	return err ? err : p->next.err;
 }
@@ -187,6 +196,8 @@ static int sweep(struct pass *p, const struct bucket_collector *c)
 	size_t n;
 	int err;
 
+	/* A chunk that a truncated list omits would count as garbage. */
+	tally_assert(!p->used.err);
 	err = bucket_list_copies(p->bucket, &all);
 	o = (const void *)all.p;
 	n = all.len / sizeof(*o);
@@ -211,10 +222,10 @@ int bucket_collect(struct bucket *b, const struct bucket_collector *c,
 	    .grace_ms = c->grace_ms,
 	    .buf = tally_alloc(BLOB_CHUNK)};
 	int err = bucket_view_load(b, &p.view);
-	/* The mark must follow the end of the grace period. */
-	const bool is_due = !err && has_waited(&p);
 	bool lists = false;
 
+	/* The mark must follow the end of the grace period. */
+	p.is_due = !err && has_waited(&p);
 	tally_buf_init(&p.used, SIZE_MAX);
 	tally_buf_init(&p.next, SIZE_MAX);
 	if (!err)
@@ -224,13 +235,17 @@ int bucket_collect(struct bucket *b, const struct bucket_collector *c,
 			     chunk_sort(p.used.p, p.used.len / BLOB_HASH_LEN);
 		p.is_round = c->is_sole_user(c->arg) &&
 			     (!p.view.condemned.len ||
-				 (is_due && c->may_delete(c->arg)));
+				 (p.is_due && c->may_delete(c->arg)));
 		lists = needs_listing(&p, c->is_routine);
 	}
 	if (lists)
 		err = sweep(&p, c);
-	if (!err && p.is_round && (p.next.len || p.view.condemned.len))
+	if (!err && p.is_round && (p.next.len || p.view.condemned.len)) {
+		/* A condemned copy that was neither deleted nor carried over
+		 * would be live again. */
+		tally_assert(lists && !p.next.err);
 		err = bucket_view_replace(b, &p.view, tally_buf_bytes(&p.next));
+	}
 	if (!err && lists) {
 		metrics_set(METRIC_BLOB_BUCKET_BYTES,
 		    p.stats.bytes - p.stats.removed_bytes);

@@ -209,6 +209,7 @@ static enum blob_directory_state examine(const struct blob_directory *d,
 	struct blob_directory_facts f = {.node = node};
 	uint8_t owner[DIR_OWNER_ID_LEN];
 	int err = dir_owner_check(d->path, d->cluster, msg);
+	enum blob_directory_state state;
 	struct claim c;
 
 	if (!err)
@@ -223,7 +224,11 @@ static enum blob_directory_state examine(const struct blob_directory *d,
 		f.owner = BLOB_OWNER_OTHER;
 	f.has_chunks = node != BLOB_NODE_ESTABLISHED && chunks_exist(d->path);
 	f.was_volume = c.is_here && c.is_volume;
-	return blob_directory_decide(&f);
+	state = blob_directory_decide(&f);
+	/* A claim would expose another cluster's chunks to our collector. */
+	if (f.owner == BLOB_OWNER_OTHER && state != BLOB_DIRECTORY_FOREIGN)
+		tally_assert(node != BLOB_NODE_ESTABLISHED && !f.has_chunks);
+	return state;
 }
 
 /* A new store must not inherit the claim of another cluster's. */

@@ -134,6 +134,19 @@ static void check_missing(struct maintenance *k)
 
 /* --- garbage collection */
 
+/* The sweep deletes what a binary search does not find, so the list must be
+ * complete and sorted. */
+static void assert_searchable(const struct tally_buf *hashes)
+{
+	tally_assert(!hashes->err);
+	for (size_t at = BLOB_HASH_LEN; at < hashes->len; at += BLOB_HASH_LEN) {
+		const uint8_t *hash = hashes->p + at;
+
+		tally_assert(
+		    memcmp(hash - BLOB_HASH_LEN, hash, BLOB_HASH_LEN) < 0);
+	}
+}
+
 /* A chunk's grace period runs while only the history retains it, so that
  * a purge frees the space when it would have been free without a history. */
 static int maint_sweep(struct blob *b, const struct tally_buf *used,
@@ -144,6 +157,8 @@ static int maint_sweep(struct blob *b, const struct tally_buf *used,
 	bool is_held;
 	int err = 0;
 
+	assert_searchable(used);
+	assert_searchable(current);
 	pthread_mutex_lock(&b->collecting);
 	pthread_mutex_lock(&b->lock);
 	is_held = b->holds > 0;

@@ -294,7 +294,7 @@ int offload_missing(
 /* A replica is removed only after a live copy has been read back. */
 static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
 {
-	uint32_t len;
+	uint32_t len = 0;
 	int err = bucket_get(o->bucket, hash, BUCKET_LIVE, buf, &len);
 
 	if (err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT) {
@@ -304,8 +304,11 @@ static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
 			    bucket_get(o->bucket, hash, BUCKET_LIVE, buf, &len);
 	}
 	if (!err && chunk_touch(o->blob->chunks, hash) &&
-	    blob_check_directory(o->blob) == 0)
+	    blob_check_directory(o->blob) == 0) {
+		/* Only a verified read from the bucket sets the length. */
+		tally_assert(len > 0);
 		chunk_remove(o->blob->chunks, hash);
+	}
 	if (!err)
 		tracker_mark(o->blob->tracker, hash, TRACKER_STORED);
 	else if (err == TALLY_ECORRUPT && tracker_is_current(o->blob->tracker))
