@@ -329,8 +329,14 @@ static void inspect_explain(const struct findings *f,
 	}
 }
 
-static void inspect_clean(const struct findings *f)
+static void inspect_clean(
+    const struct findings *f, const struct inspect_facts *facts)
 {
+	/* Another cluster's files are never changed. */
+	tally_assert(!facts->is_foreign);
+	/* The markers must last as long as the defects that they record. */
+	tally_assert(facts->store != INSPECT_STORE_CORRUPT);
+	tally_assert(!facts->is_log_corrupt);
 	(void)unlink(f->invalid_path);
 	(void)unlink(f->suspect_path);
 	/* libraft refuses an open segment with an invalid header, although the
@@ -457,7 +463,7 @@ int inspect_data_dir(const struct conf *conf, const struct restart *restart,
 	if (may_clean && f->store_err == TALLY_ECORRUPT)
 		inspect_remember(f);
 	if (!err && may_clean && out->verdict < INSPECT_BAD_STORE)
-		inspect_clean(f);
+		inspect_clean(f, &out->facts);
 	free(f);
 	return err;
 }

@@ -91,8 +91,11 @@ static int move_into(
 {
 	char source[PATH_MAX];
 	struct tally_path dir;
-	int err = move_open(m, to);
+	int err;
 
+	/* A node that retains its id must retain its entries and its vote. */
+	tally_assert(from == PLACE_STATE || m->q->with_log);
+	err = move_open(m, to);
 	if (err)
 		return err;
 	(void)snprintf(source, sizeof(source), "%s%s/%s", m->q->data_dir,

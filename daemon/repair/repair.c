@@ -71,6 +71,8 @@ int repair_begin(const struct conf *conf, const struct inspection *inspection,
 	const char *dir = conf->data_dir, *reason = inspection->reason.text;
 	int err = 0;
 
+	/* The scratch store must not stand in for a usable one. */
+	tally_assert(inspection->verdict != INSPECT_INTACT);
 	repair_announce(inspection);
 	(void)mkdir(data_dir_path(dir, "state").s, 0700);
 	(void)mkdir(data_dir_path(dir, SCRATCH).s, 0700);
@@ -83,12 +85,11 @@ int repair_begin(const struct conf *conf, const struct inspection *inspection,
 		    data_dir_path(dir, SCRATCH "/state").s, opts, out, NULL);
 	if (!err && inspection->verdict != INSPECT_BAD_LOG)
 		err = store_set_cluster_id(*out, inspection->member.cluster);
-	return err ? tally_fail(msg, err, "cannot prepare the repair of %s: %s",
-			 dir,
-			 err == TALLY_EFULL
-			     ? "the disk is full; free some space"
-			     : tally_err_text(err))
-		   : 0;
+	if (!err)
+		return 0;
+	return tally_fail(msg, err, "cannot prepare the repair of %s: %s", dir,
+	    err == TALLY_EFULL ? "the disk is full; free some space"
+			       : tally_err_text(err));
 }
 
 void repair_check_returned(const char *data_dir, const struct inspection *i)
@@ -251,8 +252,14 @@ static int repair_store(const struct repair_opts *o, struct tally_errmsg *msg)
 	const struct quarantine q = {.data_dir = dir,
 	    .reason = o->inspection->reason.text,
 	    .is_redundant = true};
-	int err = repair_fetch(o, data_dir_path(dir, SCRATCH).s, msg);
+	const struct inspect_facts *facts = &o->inspection->facts;
+	int err;
 
+	/* A held node's store may be the last copy of its writes. */
+	tally_assert(o->inspection->verdict == INSPECT_BAD_STORE);
+	/* The store is redundant only because the log has lost nothing. */
+	tally_assert(facts->is_log_complete && !facts->is_log_corrupt);
+	err = repair_fetch(o, data_dir_path(dir, SCRATCH).s, msg);
 	if (!err)
 		err = quarantine_files(&q, msg);
 	if (!err && (rename(from.s, to.s) < 0 ||
@@ -315,8 +322,11 @@ static int repair_identity(
 	const struct tally_path invalid =
 	    data_dir_path(dir, INSPECT_INVALID_FILE);
 	struct discovery_result admitted;
-	int err = repair_request_admission(o, &admitted, msg);
+	int err;
 
+	/* The only voter's log is the cluster's log. */
+	tally_assert(o->inspection->facts.can_repair);
+	err = repair_request_admission(o, &admitted, msg);
 	if (err)
 		return err;
 	/* Files that have just returned are not those that were inspected. */
@@ -345,6 +355,8 @@ static int repair_identity(
 
 int repair_run(const struct repair_opts *opts, struct tally_errmsg *msg)
 {
+	/* No member of this cluster has a copy of another cluster's files. */
+	tally_assert(!opts->inspection->facts.is_foreign);
 	return opts->inspection->verdict == INSPECT_BAD_LOG
 		   ? repair_identity(opts, msg)
 		   : repair_store(opts, msg);
