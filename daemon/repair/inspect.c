@@ -209,7 +209,9 @@ static void inspect_gather(struct findings *f, const struct conf *conf,
 	facts->is_foreign = inspect_owner(f, cluster, &out->reason) != 0;
 	inspect_membership(f, cluster, m);
 	facts->cause = restart->cause;
-	facts->was_condemned = access(f->invalid_path, F_OK) == 0;
+	/* `tally recover` leaves no other voters, and supersedes the file. */
+	facts->was_condemned = access(f->invalid_path, F_OK) == 0 &&
+			       inspect_others(m, MSG_ROLE_VOTER);
 	facts->has_peers = m->npeers > 0;
 	facts->can_repair =
 	    *conf->listen.peer && inspect_others(m, MSG_ROLE_VOTER);
@@ -336,7 +338,7 @@ static void inspect_clean(
 	tally_assert(!facts->is_foreign);
 	/* The markers must last as long as the defects that they record. */
 	tally_assert(facts->store != INSPECT_STORE_CORRUPT);
-	tally_assert(!facts->is_log_corrupt);
+	tally_assert(!facts->is_log_corrupt && !facts->was_condemned);
 	(void)unlink(f->invalid_path);
 	(void)unlink(f->suspect_path);
 	/* libraft refuses an open segment with an invalid header, although the

@@ -19,8 +19,7 @@ static enum inspect_defect find_log_defect(const struct inspect_facts *f)
 {
 	if (f->cause == RESTART_INVALID || f->cause == RESTART_OUTDATED)
 		return DEFECT_RESTART;
-	/* `tally recover` leaves no other voters, and supersedes the file. */
-	if (f->was_condemned && f->can_repair)
+	if (f->was_condemned)
 		return DEFECT_CONDEMNED;
 	if (!f->is_id_known)
 		return DEFECT_ID;

@@ -27,7 +27,7 @@ enum inspect_store {
 
 struct inspect_facts {
 	enum restart_cause cause;
-	bool was_condemned; /* DIR/INVALID exists */
+	bool was_condemned; /* DIR/INVALID exists, and so do other voters */
 	bool is_foreign;    /* state/ or raft/ belongs to another cluster */
 	bool is_id_known;   /* from node.json or the log mark */
 	bool has_peers;     /* the files list other members */

@@ -174,6 +174,9 @@ test_single_node_does_not_restart_empty() {
 test_member_is_not_told_to_recover() {
 	start_cluster
 	crash 3
+	echo 'rolled back' >"$work/n3/data/INVALID"
+	refused 1 'listen.peer' timeout 20 tallyd -D "$work/n3/data" -s "$work/n3/sock"
+	rm "$work/n3/data/INVALID" || fail "the node forgot that its log is invalid"
 	rm -r "$work/n3/data/raft"
 	refused 1 'start this node with --listen-peer' tallyd -D "$work/n3/data" -s "$work/n3/sock"
 	mv "$work/n3/data/peers" "$work/peers"

@@ -55,7 +55,7 @@ static void check_inspection(void)
 	f.last_index = pick(3) * f.has_log_files;
 	f.snapshot_index = pick(2) * f.last_index;
 	v = inspect_decide(&f).verdict;
-	has_lost_log = f.is_log_corrupt || !f.is_id_known ||
+	has_lost_log = f.is_log_corrupt || f.was_condemned || !f.is_id_known ||
 		       f.cause == RESTART_INVALID ||
 		       f.cause == RESTART_OUTDATED ||
 		       (f.applied_index && !f.has_log_files);
