@@ -185,7 +185,8 @@ int blob_scrub_all(struct blob *b,
 
 /* Remove the chunks that have been unused for the grace period. Any thread that
  * may block. Fails with TALLY_EAGAIN without a quorum or while the directory
- * is not this node's, or with TALLY_EBUSY during blob_hold. */
+ * is not this node's, or with TALLY_EBUSY during blob_hold and while a member
+ * is held for writes that this node lacks. */
 int blob_collect(struct blob *b, struct chunk_stats *out) TALLY_MUST_CHECK;
 /* Suspend or resume garbage collection. Calls nest. Any thread. */
 void blob_hold(struct blob *b, bool is_held);

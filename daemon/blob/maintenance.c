@@ -203,6 +203,10 @@ static int collect(struct blob *b, bool is_routine, struct chunk_stats *out)
 
 int blob_collect(struct blob *b, struct chunk_stats *out)
 {
+	/* See blob_may_collect. A voter that is merely down must not prevent
+	 * the operator from freeing a full disk. */
+	if (cluster_self(b->opts.cluster).has_held_member)
+		return TALLY_EBUSY;
 	return collect(b, false, out);
 }
 

@@ -163,7 +163,9 @@ static int reply_collected(struct request *r, const struct collection *c)
 	if (err == TALLY_EBUSY)
 		return request_fail(r, err,
 		    "chunks are not collected while a backup or the archive "
-		    "reads them; try again later");
+		    "reads them, or while the files named by an alarm "
+		    "lost_writes or repaired may need them; see `tally "
+		    "status`, and try again later");
 	if (err == TALLY_EAGAIN)
 		return request_fail(r, err, "chunks are not collected %s",
 		    blob_outage(r->host->parts.blob) == BLOB_BUCKET_FAILING
