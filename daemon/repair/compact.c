@@ -165,7 +165,9 @@ static int on_compact(struct store *store, void *arg)
 
 	if (err != TALLY_EFULL)
 		return err;
-	quarantine_shrink(c->opts.data_dir);
+	/* A node that was admitted again may still await their replacement. */
+	if (apply_visible(c->opts.apply))
+		quarantine_shrink(c->opts.data_dir);
 	reserve_release(c->opts.reserve);
 	return store_compact(store);
 }

@@ -176,10 +176,12 @@ int quarantine_files(const struct quarantine *q, struct tally_errmsg *msg)
 
 /* --- retention */
 
-static void for_each_quarantine(
+/* Returns false if a directory could not be opened. */
+static bool for_each_quarantine(
     const char *data_dir, void (*fn)(const char *path, void *arg), void *arg)
 {
 	char parent[PATH_MAX];
+	bool is_complete = true;
 	const struct dirent *e;
 
 	for (unsigned place = 0; place < PLACES; place++) {
@@ -188,12 +190,15 @@ static void for_each_quarantine(
 		(void)snprintf(
 		    parent, sizeof(parent), "%s%s", data_dir, places[place]);
 		dir = opendir(parent);
+		if (!dir && errno != ENOENT)
+			is_complete = false;
 		while (dir && (e = readdir(dir)))
 			if (is_quarantine(e->d_name))
 				fn(data_dir_path(parent, e->d_name).s, arg);
 		if (dir)
 			(void)closedir(dir);
 	}
+	return is_complete;
 }
 
 static void shrink_one(const char *path, void *arg)
@@ -209,7 +214,7 @@ static void shrink_one(const char *path, void *arg)
 
 void quarantine_shrink(const char *data_dir)
 {
-	for_each_quarantine(data_dir, shrink_one, NULL);
+	(void)for_each_quarantine(data_dir, shrink_one, NULL);
 }
 
 /* The newest quarantine that remains. */
@@ -251,7 +256,9 @@ bool quarantine_tick(const char *data_dir, bool is_replaced)
 	struct quarantine_summary s = {.is_replaced = is_replaced};
 	struct tally_buf reason = tally_buf(QUARANTINE_REASON_MAX);
 
-	for_each_quarantine(data_dir, on_quarantine_found, &s);
+	/* A failed search does not show that the operator has removed them. */
+	if (!for_each_quarantine(data_dir, on_quarantine_found, &s))
+		return true;
 	if (!*s.path) {
 		alarm_clear(ALARM_REPAIRED);
 		return false;

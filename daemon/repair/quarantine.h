@@ -34,7 +34,7 @@ int quarantine_files(
  * replacement is installed, or has been verified by the node that sends it. */
 void quarantine_shrink(const char *data_dir);
 /* Update the alarm. If is_replaced, also remove what has been redundant for a
- * day. Returns true if files remain that are not redundant. */
+ * day. Returns true if files may remain that are not redundant. */
 bool quarantine_tick(const char *data_dir, bool is_replaced);
 
 #endif
