@@ -134,6 +134,17 @@ test_reappearing_barrier_is_detected() {
 	expect_exit 5 'different points in time.*tally recover' 3
 }
 
+test_entries_before_a_torn_write_are_retained() {
+	start_node 4
+	on 4 set only marker=1
+	crash 4
+	segment=$(grep -la marker=1 "$work"/n4/data/raft/open-*)
+	flip_at $(($(wc -c <"$segment") - 1)) "$segment"
+	launch 4
+	serves 4 only marker=1
+	grep -qa marker=1 "$work"/n4/data/raft/0* || fail "the log lost an entry"
+}
+
 test_single_node_stops_at_an_unreadable_page() {
 	launch 4
 	wait_for on 4 set good value

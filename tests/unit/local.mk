@@ -49,6 +49,7 @@ libtest_a_SOURCES = \
 check_PROGRAMS += \
 	tests/fault/test_fault \
 	tests/unit/daemon/apply/test_apply \
+	tests/unit/daemon/blob/test_copies \
 	tests/unit/daemon/blob/test_directory \
 	tests/unit/daemon/cluster/test_clock_vote \
 	tests/unit/daemon/cluster/test_coverage \
@@ -74,6 +75,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/metrics/test_metrics \
 	tests/unit/daemon/metrics/test_usage \
 	tests/unit/daemon/recovery/test_remote \
+	tests/unit/daemon/repair/test_repair \
 	tests/unit/daemon/safety/test_policies \
 	tests/unit/daemon/safety/test_safety \
 	tests/unit/daemon/service/test_lease \
@@ -264,6 +266,12 @@ tests_unit_daemon_transport_test_transport_stream_SOURCES = tests/unit/daemon/tr
 
 # Programs that replace part of the daemon with a test double. The _tcp variants
 # run the same cases over the real transport.
+tests_unit_daemon_blob_test_copies_LDFLAGS = $(AM_LDFLAGS) \
+	-Wl,--wrap=bucket_io_put,--wrap=bucket_io_get,--wrap=bucket_io_delete,--wrap=bucket_io_list \
+	-Wl,--wrap=blob_used,--wrap=store_cluster_id,--wrap=cluster_members,--wrap=transport_call
+tests_unit_daemon_repair_test_repair_LDFLAGS = $(AM_LDFLAGS) \
+	-Wl,--wrap=apply_new,--wrap=apply_visible,--wrap=snapshot_start,--wrap=snapshot_fetch \
+	-Wl,--wrap=snapshot_is_fetching,--wrap=transport_call_wait,--wrap=restart_now,--wrap=mkdir
 tests_unit_daemon_cluster_test_peer_SOURCES = tests/unit/daemon/cluster/test_peer.c tests/lib/peers.c
 tests_unit_daemon_cluster_test_peer_member_SOURCES = tests/unit/daemon/cluster/test_peer_member.c tests/lib/peers.c
 tests_unit_daemon_cluster_test_step_down_SOURCES = tests/unit/daemon/cluster/test_step_down.c tests/lib/peers.c
