@@ -637,8 +637,10 @@ static int remove_at(int parent_fd, const char *name, unsigned depth)
 		return sys;
 	fd = openat(
 	    parent_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0 && errno == ENOENT)
+		return 0;
 	if (fd < 0)
-		return errno == ENOENT ? 0 : errno == ENOTDIR ? sys : errno;
+		return errno == ENOTDIR ? sys : errno;
 	d = fdopendir(fd);
 	if (!d) {
 		(void)close(fd);

@@ -157,21 +157,23 @@ static bool is_fetched_version_proven(const struct mirror *m)
 static void describe(const struct mirror *m, bool is_last, struct call *call)
 {
 	const struct mirror_problem *p = first_problem(m, PROBLEM_WAITING);
-	const uint64_t candidate = m->rejected ? m->rejected
-				   : m->trying ? m->trying
-					       : layout_version(&m->candidate);
+	uint64_t candidate = layout_version(&m->candidate);
+	const char *state = candidate ? "waiting" : "idle";
 	char host[ROLLOUT_NAME_MAX + 1] = {0};
 
+	if (m->rejected) {
+		candidate = m->rejected;
+		state = "failed";
+	} else if (m->trying) {
+		candidate = m->trying;
+		state = "trying";
+	}
 	(void)gethostname(host, sizeof(host) - 1);
 	call_put_text(call, "prefix", m->opts.prefix);
 	call_put_text(call, "space", tally_space_name(m->opts.space));
 	call_put_text(call, "host", *host ? host : "unnamed");
 	put_clipped(call, "directory", m->layout.target.path.s, true);
-	call_put_text(call, "state",
-	    m->rejected ? "failed"
-	    : m->trying ? "trying"
-	    : candidate ? "waiting"
-			: "idle");
+	call_put_text(call, "state", state);
 	call_put_text(call, "stopped", is_last ? "true" : "false");
 	put_version(call, "version", layout_version(&m->layout.current));
 	put_version(call, "candidate", candidate);
@@ -456,6 +458,7 @@ static void report_if_due(struct mirror *m)
 		"the prefix's version is halted; see `tally rollout`"};
 	const uint64_t candidate = layout_version(&m->candidate);
 	enum rollout_verdict verdict = ROLLOUT_PROCEED;
+	int err;
 
 	if (is_stopping || tally_clock_mono_ms() < m->report_ms)
 		return;
@@ -472,12 +475,11 @@ static void report_if_due(struct mirror *m)
 		return;
 	}
 	m->may_proceed = verdict == ROLLOUT_PROCEED;
-	mirror_set_problem(m, PROBLEM_WAITING,
-	    m->may_proceed ? 0
-	    : verdict == ROLLOUT_WAIT || verdict == ROLLOUT_CANARY
-		? TALLY_ELOCKED
-		: TALLY_EPRECOND,
-	    reasons[verdict]);
+	if (verdict == ROLLOUT_WAIT || verdict == ROLLOUT_CANARY)
+		err = TALLY_ELOCKED;
+	else
+		err = m->may_proceed ? 0 : TALLY_EPRECOND;
+	mirror_set_problem(m, PROBLEM_WAITING, err, reasons[verdict]);
 }
 
 /* --- Waiting */

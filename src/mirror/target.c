@@ -100,6 +100,7 @@ int target_resolve(
 	char *parent, *name;
 	int fd,
 	    err = tally_file_open(NULL, path, O_PATH | O_DIRECTORY, &fd, msg);
+	const char *dir = ".";
 
 	if (!err) {
 		err = read_name(fd, path, out, msg);
@@ -112,16 +113,16 @@ int target_resolve(
 	for (size_t i = len; i > 1 && parent[i - 1] == '/'; i--)
 		parent[i - 1] = '\0';
 	name = strrchr(parent, '/');
-	if (name)
+	if (name) {
 		*name++ = '\0';
-	if (strcmp(name ? name : parent, ".") != 0 &&
-	    strcmp(name ? name : parent, "..") != 0 &&
-	    !(err = target_resolve(!name     ? "."
-				   : *parent ? parent
-					     : "/",
-		  &above, msg)))
-		err = tally_file_join(above.s[1] ? above.s : "/.",
-		    name ? name : parent, out, msg);
+		dir = *parent ? parent : "/";
+	} else {
+		name = parent;
+	}
+	if (strcmp(name, ".") != 0 && strcmp(name, "..") != 0 &&
+	    !(err = target_resolve(dir, &above, msg)))
+		err = tally_file_join(
+		    above.s[1] ? above.s : "/.", name, out, msg);
 	if (!err && !above.s[1])
 		memmove(out->s, out->s + 2, strlen(out->s + 2) + 1);
 	free(parent);

@@ -142,7 +142,9 @@ enum tree_readers tree_readers(enum tally_kind kind, uint32_t mode)
 
 	if (mode & (is_dir ? S_IXOTH : S_IROTH))
 		return TREE_EVERYONE;
-	return mode & (is_dir ? S_IXGRP : S_IRGRP) ? TREE_GROUP : TREE_OWNER;
+	if (mode & (is_dir ? S_IXGRP : S_IRGRP))
+		return TREE_GROUP;
+	return TREE_OWNER;
 }
 
 const struct tree_entry *tree_parent(const struct tree *t, const char *path)
@@ -374,6 +376,7 @@ static int scan_entry(
 	struct tree_entry *e;
 	struct stat st;
 	ssize_t len = 0;
+	enum tally_kind kind = TALLY_KIND_FIFO; /* any special file */
 
 	if (fstatat(parent_fd, name, &st, AT_SYMLINK_NOFOLLOW) ||
 	    (S_ISLNK(st.st_mode) && (len = readlinkat(parent_fd, name, target,
@@ -381,11 +384,13 @@ static int scan_entry(
 		return errno == ENOENT
 			   ? 0
 			   : tally_fail_errno(s->msg, "examine", path);
-	e = tree_add(&s->found, tally_bytes_str(path),
-	    S_ISREG(st.st_mode)   ? TALLY_KIND_FILE
-	    : S_ISDIR(st.st_mode) ? TALLY_KIND_DIR
-	    : S_ISLNK(st.st_mode) ? TALLY_KIND_SYMLINK
-				  : TALLY_KIND_FIFO);
+	if (S_ISREG(st.st_mode))
+		kind = TALLY_KIND_FILE;
+	else if (S_ISDIR(st.st_mode))
+		kind = TALLY_KIND_DIR;
+	else if (S_ISLNK(st.st_mode))
+		kind = TALLY_KIND_SYMLINK;
+	e = tree_add(&s->found, tally_bytes_str(path), kind);
 	e->mode = st.st_mode & 07777;
 	e->uid = st.st_uid;
 	e->gid = st.st_gid;

@@ -103,7 +103,10 @@ static int prove_health(
 		const int err = trial_command(
 		    m, "--health", m->opts.health, trial_tick, msg);
 
-		healthy_ms = err ? 0 : healthy_ms ? healthy_ms : began_ms;
+		if (err)
+			healthy_ms = 0;
+		else if (!healthy_ms)
+			healthy_ms = began_ms;
 		if (!err && began_ms - healthy_ms >= m->opts.soak_ms)
 			break;
 		if (err == TALLY_ETIMEDOUT ||
