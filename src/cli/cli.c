@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -232,16 +233,41 @@ char *cli_complete_advice(const struct cli *c, const char *text)
 	return result;
 }
 
+/* A shell follows any link, so it must not write to a name that another user
+ * can replace. This only selects the advice, and protects nothing. */
+static bool can_redirect_to(const char *path)
+{
+	char real[PATH_MAX];
+	struct stat st;
+	bool is_trusted;
+	int fd;
+
+	if (!realpath(path, real) || stat(real, &st) || access(real, W_OK))
+		return false;
+	fd = open(dirname(real), O_PATH | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	is_trusted = tally_file_is_trusted(fd, &st);
+	(void)close(fd);
+	return is_trusted;
+}
+
 int cli_fail_replace(
     const struct cli *c, const char *why, const struct cli_redirection *r)
 {
 	struct tally_buf text = tally_buf(SIZE_MAX);
 	int status;
 
-	tally_buf_printf(&text,
-	    "%s, so it is not replaced; remove it or, if its "
-	    "present readers may see the contents, use `tally",
-	    why);
+	tally_buf_printf(
+	    &text, "%s, so it is not replaced; remove it or, ", why);
+	if (can_redirect_to(r->path))
+		tally_buf_printf(&text,
+		    "if its present readers may see the contents, run%s ",
+		    geteuid() == 0 ? " in a root shell" : "");
+	else
+		tally_buf_str(&text,
+		    "since another user controls it, let only that user run ");
+	tally_buf_str(&text, r->is_private ? "`(umask 077; tally" : "`tally");
 	put_connection(c, true, &text);
 	put_option("-t", c->given[CLI_TENANT], &text);
 	tally_buf_printf(&text, " %s", r->command);
@@ -252,7 +278,7 @@ int cli_fail_replace(
 		tally_buf_printf(&text, " | %s", r->filter);
 	tally_buf_str(&text, " >");
 	tally_shell_word(&text, tally_bytes_str(r->path));
-	tally_buf_str(&text, "`");
+	tally_buf_str(&text, r->is_private ? ")`" : "`");
 	tally_buf_u8(&text, 0);
 	status = cli_fail(
 	    c, NULL, TALLY_EEXIST, text.err ? why : (const char *)text.p);

@@ -301,6 +301,7 @@ struct cli_redirection {
 	const char *command, *operand;
 	const char *filter; /* may be NULL */
 	const char *path;
+	bool is_private; /* a later run must not create a readable file */
 };
 
 /* Report why, a TALLY_EEXIST of tally_new_file_open_output, and suggest r with

@@ -116,12 +116,13 @@ static const struct cli_cmd table_overrides[] = {
         .min_args = 2, .max_args = 2, .complete = "kk", .run = cli_copy,
         .opts = CLI_BIT(CLI_AT), .help = "copy an entry or a local file",
         .details = "A local path begins with ./ or ../, or is absolute and "
-            "outside /keys, /blobs and /cache. TO may be a directory. A new "
+            "outside /keys, /blobs and /cache; a name that could mean either is "
+            "refused. TO may be a directory. A new "
             "copy receives the mode of FROM, less the umask. If FROM or a "
             "directory of the store above it is private, only its owner can "
-            "read it. A local file with an ACL or another owner is not "
-            "replaced; use `tally get FROM >FILE`. For directories, use export "
-            "and import.",
+            "read it. A local file with an ACL, or of another user or group, "
+            "is not replaced; use `tally get FROM >FILE`. For directories, use "
+            "export and import.",
         .example = "tally cp app/config /blobs/saved/\n"
             "tally cp ./base.img /blobs/images/\n"
             "tally cp --at 1h-ago app/config app/config.old"},

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/xattr.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -123,7 +124,15 @@ static int finish_entry(const struct layout_candidate *c,
 	    O_RDONLY | (e->kind == TALLY_KIND_DIR ? O_DIRECTORY : 0), &fd, msg);
 	if (err)
 		return err;
-	err = tree_set_attributes(fd, e, e->path, msg);
+	/* The installed file would give the ACL's mask to its group. */
+	if (fgetxattr(fd, "system.posix_acl_access", NULL, 0) >= 0)
+		err = tally_fail(msg, TALLY_EPRECOND,
+		    "--prepare gave \"%s\" an ACL; use --owner instead",
+		    e->path);
+	else if (errno != ENODATA && errno != ENOTSUP)
+		err = tally_fail_errno(msg, "read the ACL of", e->path);
+	else
+		err = tree_set_attributes(fd, e, e->path, msg);
 	if (!err && !tree_is_large(&c->tree))
 		err = tally_file_sync(fd, e->path, msg);
 	(void)close(fd);

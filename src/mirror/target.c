@@ -271,7 +271,9 @@ static int check_no_acl(
 	else if (has_acl)
 		err = tally_fail(msg, TALLY_EEXIST,
 		    "%s/%s has an ACL, which a mirror cannot retain; run "
-		    "`setfacl -b` on it, and admit a service with --owner",
+		    "`setfacl -b` on it (-Rb for a tree), add none in "
+		    "--reload, "
+		    "and admit a service with --owner",
 		    dir->path, path);
 	free(full);
 	return err;

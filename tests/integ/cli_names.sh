@@ -151,7 +151,7 @@ test_cp_copies_local_files() {
 	tally set a entry
 	mkdir dir
 	echo local >dir/f
-	for to in dir/f dir dir/; do
+	for to in dir/f dir/new dir dir/; do
 		refused 2 "./$to .* /keys/$to " tally cp /keys/a "$to"
 	done
 	expect_status 1 tally stat dir

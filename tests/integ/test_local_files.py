@@ -371,7 +371,7 @@ def rights(path):
 @pytest.mark.parametrize("writer", DOWNLOADS)
 def test_download_inherits_nothing_or_suggests_a_redirection(
         store, writer, owner, group, mode, refusal):
-    scene = Scene(store, writer, PLACES["own"])
+    scene = Scene(store, writer, (0, 0, 0o755))
     to = scene.to.with_name("a b.tgz")
     scene.write(status=0, to=f"'{to}'")
     contents, fresh = run("zcat", "-f", to).stdout, to.stat().st_mode
@@ -384,11 +384,21 @@ def test_download_inherits_nothing_or_suggests_a_redirection(
     result = scene.write(status=1 if refusal else 0, to=f"'{to}'")
     if refusal:
         assert refusal in result.err and to.read_text() == "old"
+        assert "in a root shell" in result.err
+        assert ("umask 077" in result.err) == (fresh & 0o077 == 0)
         run("sh", "-c", result.err.split("`")[1], env={"TALLY_SOCKET": store.socket})
     assert rights(to) == (before if refusal else (0, 0, fresh & before[2], False))
     assert run("zcat", "-f", to).stdout == contents
     assert to.read_bytes().startswith(b"\x1f\x8b") or writer != "export-tar"
     assert os.listdir(to.parent) == [to.name]
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("writer", DOWNLOADS)
+def test_root_is_not_told_to_redirect_into_a_planted_file(store, writer, place):
+    scene = Scene(store, writer, PLACES[place])
+    scene.plant(scene.to, "file", None)
+    assert "let only that user run" in scene.write(status=1).err
 
 
 @pytest.mark.parametrize("writer", DOWNLOADS)
@@ -454,6 +464,13 @@ def test_mirror_changes_nothing_until_an_acl_is_removed(store, name, acl):
     run("setfacl", "-b", to / name)
     store.tally(*mirror)
     assert (to / "conf").read_text() == "2" and not (to / "tls").exists()
+
+
+def test_mirror_refuses_an_acl_from_prepare(store):
+    to, mirror = mirror_before_update(store)
+    result = store.tally(*mirror, "--prepare", f"setfacl -m u:{USER}:r $TALLY_STAGED/conf",
+                         status=1)
+    assert 'conf" an ACL' in result.err and (to / "conf").read_text() == "1"
 
 
 def test_rollback_gives_the_mask_of_a_saved_acl_to_no_group(store):
@@ -539,3 +556,23 @@ def test_ordinary_user_follows_only_own_links(sandbox, node):
         os.lchown(link, owner, owner)
         run(program, "-s", node.socket, "blob", "get", "public", link, status=status, **AS_USER)
         assert link.exists() == (status == 0)
+
+
+@pytest.mark.parametrize("command", ["import", "load"])
+def test_a_failed_read_is_not_the_end_of_the_input(store, sandbox, command):
+    path, trace = sandbox.dir / "input", sandbox.dir / "trace"
+    names = [sandbox.write(f"unread-{i}", "").name for i in range(32)]
+    if command == "import":  # empty files, so that every read ends between two members
+        run("tar", "-cf", path, "-C", sandbox.dir, *names)
+    else:
+        path.write_text("".join(f'{{"key": "{name}", "value": ""}}\n' for name in names))
+
+    def run_traced(*options, status):
+        run("strace", "-o", trace, "-P", path, "-e", "trace=read", *options, "tally", command, path,
+            env={"TALLY_SOCKET": store.socket, "LSAN_OPTIONS": "detect_leaks=0"}, status=status)
+
+    run_traced(status=0)
+    reads = trace.read_text().count("read(")
+    assert reads > 1
+    for first in range(1, reads + 1):
+        run_traced("-e", f"inject=read:error=EIO:when={first}+", status=1)

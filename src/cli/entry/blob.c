@@ -330,7 +330,8 @@ static void report_mode(const struct cli *c, const struct blob_out *o)
 	else if (lost && !c->given[CLI_JSON])
 		(void)fprintf(stderr,
 		    "tally: %s has the mode %04o instead of %04o, "
-		    "because of its source or the umask\n",
+		    "because of its source or the umask; see `tally help "
+		    "chmod`\n",
 		    o->path, (unsigned)o->file.mode, (unsigned)expected);
 }
 
@@ -342,7 +343,10 @@ static int get_finish(struct cli *c, struct blob_out *o, int err,
 	out_close(o, !err);
 	if (o->err == TALLY_EEXIST && o->path)
 		return cli_fail_replace(c, o->msg.text,
-		    &(struct cli_redirection){command, operand, NULL, o->path});
+		    &(struct cli_redirection){.command = command,
+			.operand = operand,
+			.path = o->path,
+			.is_private = o->is_private});
 	if (o->err)
 		return cli_fail(c, c->subject, TALLY_EIO, o->msg.text);
 	if (err)

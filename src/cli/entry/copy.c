@@ -226,19 +226,33 @@ static int take_name(struct cli *c, const char *word)
 					    : CLI_DONE;
 }
 
-/* Refuse word, by which c names an entry, if it is also an existing local path.
- * other is the other operand. */
-static int check_unambiguous(
-    const struct cli *c, const char *word, const char *other)
+/* Whether word could be a local operand. Of a destination that has a directory,
+ * only that directory has to exist. */
+static bool exists_locally(const char *word, bool is_destination)
 {
+	const char *slash = is_destination ? strrchr(word, '/') : NULL;
+	char *path = tally_memdup(
+	    word, slash ? (size_t)(slash + 1 - word) : strlen(word));
 	struct stat st;
+	const bool exists = lstat(path, &st) == 0;
+
+	free(path);
+	return exists;
+}
+
+/* Refuse word, by which c names an entry, if it could also be a local path.
+ * other is the other operand. */
+static int check_unambiguous(const struct cli *c, const char *word,
+    bool is_destination, const char *other)
+{
 	char *text;
 	int status;
 
 	/* Only one operand can be local. */
-	if (*word == '/' || cli_is_local(other) || lstat(word, &st) < 0)
+	if (*word == '/' || cli_is_local(other) ||
+	    !exists_locally(word, is_destination))
 		return CLI_DONE;
-	text = tally_format("this also exists locally; write ./%s for the "
+	text = tally_format("this could also be local; write ./%s for the "
 			    "local path, or /%s/%s for the entry",
 	    word, tally_space_name(c->space), word);
 	status = cli_misuse(c, word, text);
@@ -329,7 +343,7 @@ static int copy_entry(struct cli *c, const char *from, const char *to)
 	if (err)
 		return cli_fail(c, c->name, err, c->response.error.text);
 	if (attr.kind != TALLY_KIND_DIR) {
-		status = check_unambiguous(c, from, to);
+		status = check_unambiguous(c, from, false, to);
 		return status ? status : copy_out(c, attr.mode, to);
 	}
 	if (cli_is_local(to))
@@ -369,7 +383,7 @@ int cli_copy(struct cli *c)
 	int status = cli_is_local(to) ? CLI_DONE : take_name(c, to);
 
 	if (!status && !cli_is_local(to))
-		status = check_unambiguous(c, to, from);
+		status = check_unambiguous(c, to, true, from);
 	if (status)
 		return status;
 	if (strcmp(to, "/") == 0)

@@ -402,7 +402,10 @@ static int fail_replace(
 {
 	char *prefix = tally_format(
 	    "/%s/%s", tally_space_name(bulk_space(x->cli)), x->prefix);
-	struct cli_redirection r = {"export -", prefix, NULL, x->path};
+	struct cli_redirection r = {.command = "export -",
+	    .operand = prefix,
+	    .path = x->path,
+	    .is_private = true};
 	int status;
 
 	if (is_gzip)

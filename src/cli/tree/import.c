@@ -280,6 +280,13 @@ static int open_input(struct import *im, FILE *file)
 	return libarchive.read_open_FILE(a, file);
 }
 
+/* libarchive takes a failed fread(3) for the end of the archive. */
+static int fail_read(const struct import *im)
+{
+	return bulk_fail(im->cli, im->name, TALLY_EIO,
+	    "a read failed before the end of the archive");
+}
+
 static int read_members(struct cli *c, struct loader *l, void *arg)
 {
 	struct import *im = arg;
@@ -298,6 +305,8 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 	im->name = input;
 	if (open_input(im, file) == ARCHIVE_OK)
 		status = CLI_DONE;
+	else if (ferror(file))
+		status = fail_read(im);
 	else if (libarchive.error_number(im->archive) != EILSEQ)
 		status = fail_archive(im);
 	else if (may_be_dump)
@@ -324,6 +333,8 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 		    libarchive.read_disk_descend(im->archive) != ARCHIVE_OK)
 			status = fail_archive(im);
 	}
+	if (!status && ferror(file))
+		status = fail_read(im);
 	(void)libarchive.read_free(im->archive);
 	/* Consume the padding in a pipe, or tar would fail with SIGPIPE. */
 	if (!status && !im->is_directory && ftello(file) < 0)
