@@ -382,9 +382,7 @@ enum { WORKAROUND_PROBE = 0 };
  * replicationUpdate), which the response to an empty heartbeat does not. If the
  * response confirms the match index, lower that by one. libraft restores it in
  * the same step, resumes the pipeline and sends the entries that are waiting.
- *
- * It would also take the response as proof that the target of a leadership
- * transfer has caught up, so that node is left alone. */
+ */
 static void workaround_end_probe(struct raft *r, const struct raft_message *m)
 {
 	const struct raft_append_entries_result *result =
@@ -396,8 +394,7 @@ static void workaround_end_probe(struct raft *r, const struct raft_message *m)
 		return;
 	if (raft_match_index(r, m->server_id, &match) || !match)
 		return;
-	if (result->last_log_index != match ||
-	    raft_transferee(r) == m->server_id)
+	if (result->last_log_index != match)
 		return;
 	p = (void *)r->leader_state.progress;
 	for (unsigned i = 0; r->configuration.servers[i].id != m->server_id;
@@ -408,8 +405,21 @@ static void workaround_end_probe(struct raft *r, const struct raft_message *m)
 		p->match_index--;
 }
 
+/* libraft takes any progress of the target of a leadership transfer as proof
+ * that it has caught up, and sends TimeoutNow only then (replication.c,
+ * replicationUpdate). A target that is still storing entries ignores that, and
+ * nothing is written until the transfer times out. Send it again after each
+ * advance. A target that has already begun its election ignores the copies. */
+static void workaround_repeat_transfer(
+    struct raft *r, const struct raft_message *m)
+{
+	if (raft_state(r) == RAFT_LEADER && raft_transferee(r) == m->server_id)
+		r->leader_state.transferring = false;
+}
+
 void workarounds_recv_result(struct adapter *s, struct raft_message *m)
 {
+	workaround_repeat_transfer(s->raft, m);
 	workaround_end_probe(s->raft, m);
 	s->recv(&s->io, m);
 }

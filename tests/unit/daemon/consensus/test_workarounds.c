@@ -648,6 +648,21 @@ START_TEST(leader_ignores_a_second_leader)
 }
 END_TEST
 
+/* The target ignores a TimeoutNow until it has stored the whole log. */
+START_TEST(transfer_follows_the_last_acknowledgement)
+{
+	static struct raft_transfer transfer;
+	unsigned before;
+
+	start_as_leader("vvv . .");
+	ck_assert_int_eq(raft_transfer(&raft, &transfer, 2, NULL), 0);
+	respond(2, 0, 3);
+	before = io.nsent;
+	respond(2, 0, 4);
+	ck_assert(last_sent(RAFT_TIMEOUT_NOW) >= &io.sent[before]);
+}
+END_TEST
+
 /* --- entries */
 
 START_TEST(loaded_entries_are_freed_once)
@@ -893,6 +908,7 @@ int main(void)
 	    node_unaware_of_its_promotion_votes,
 	    follower_votes_after_the_minimum_timeout,
 	    leader_ignores_a_second_leader,
+	    transfer_follows_the_last_acknowledgement,
 	    loaded_entries_are_freed_once,
 	    compacted_entries_are_skipped,
 	    commit_index_does_not_decrease,
