@@ -58,6 +58,14 @@ SignatureDoesNotMatch|sed s/secret/typo/ credentials | $init
 each line|cut -d = -f 2 credentials | $init
 must be run as root|runuser -u tally tallyd-setup init db1
 END
+# The service's user gains no rights through the files that it can change.
+on db1 chown tally /etc/tally/tallyd.env
+refusals db1 <<<'another user can change|tallyd-setup init db1'
+run db1 'cd /etc/tally; chown root tallyd.env; echo AWS_CONFIG_FILE=/var/tmp/aws >>tallyd.env
+	printf "[default]\ncredential_process = touch /var/tmp/ran\n" | runuser -u tally tee /var/tmp/aws'
+refusals db1 <<<"credential_process|$init"
+expect tally on db1 stat -c %U /var/tmp/ran
+on db1 sed -i /^AWS_CONFIG_FILE/d /etc/tally/tallyd.env
 on db1 systemd-run --unit other --socket-property ListenStream=8080 true
 refusals db1 <<<'already in use|tallyd-setup init db1'
 on db1 systemctl stop other.socket
@@ -101,12 +109,23 @@ for node in db1 db2; do run $node "$init-2"; done
 expect "$keys" on db2 sha256sum /etc/tally/{backup.key,ca.key,ca.pem}
 
 step "a client"
+for options in '--end --role admin --prefix' '--client other' '--backups --owner'; do
+	expect_status 2 run db1 "tallyd-setup invite --client ops $options"
+done
+run ops 'install -d -o daemon /srv/user; ln -s /srv /srv/user/link; ln -s user /srv/link
+	mkdir -p /etc/tally
+	printf "TALLY_URL=https://other\nTALLY_KEY=/etc/tally/key2\n" >/etc/tally/client.conf'
+refusals ops <<<'may be for another cluster|tallyfs-setup /srv/tally <client'
+on ops rm -r /etc/tally
 refusals ops <<'END'
 not a complete invitation|tallyfs-setup /srv/tally
 not a complete invitation|head -n -1 client | tallyfs-setup /srv/tally
 not a complete invitation|sed 's/^url .*/&$(reboot)/' client | tallyfs-setup /srv/tally
 not a complete invitation|sed s/https/http/ client | tallyfs-setup /srv/tally
 is for a node|tallyfs-setup /srv/tally <node
+can change /srv/user|tallyfs-setup /srv/user/a/tally <client
+can change /srv/user|tallyfs-setup /srv/user/link/tally <client
+can change /srv/link|tallyfs-setup /srv/link/tally <client
 not an empty directory|tallyfs-setup /root <client
 no node accepts|sed 's/^key tally_..../key tally_0000/' client | tallyfs-setup /srv/tally
 no node accepts|sed /BEGIN/,/-END/d client | tallyfs-setup /srv/tally
@@ -129,7 +148,11 @@ invite ops weaker --client ops
 invite ops owned --client ops --backups --owner daemon
 invite ops renamed --client app --backups
 invite ops next --client ops --backups
+run ops 'sed -i "1i TALLY_URL=http://127.0.0.1:1" /etc/tally/client.conf # a later line overrides it
+	mkdir outage; printf "#!/bin/sh\n[ \$1 != lock ] && /usr/bin/tally \"\$@\"\n" >outage/tally
+	chmod +x outage/tally'
 refusals ops <<'END'
+cannot list the locks|PATH=/root/outage:$PATH tallyfs-setup /srv/tally <next
 cannot take backups|tallyfs-setup /srv/tally <weaker
 another name|tallyfs-setup /srv/app <renamed
 the new one .*owner=1:1|tallyfs-setup /srv/tally <owned
@@ -138,12 +161,22 @@ would lose these locks|flock /srv/tally/keys/job tallyfs-setup /srv/tally <next
 would lose these locks|flock /srv/tally/blobs/job tallyfs-setup /srv/tally <next
 would lose these locks|tally lock job -- tallyfs-setup /srv/tally <next
 END
+on ops sed -i 1d /etc/tally/client.conf
 run ops 'chgrp daemon /etc/tally/key; chmod 640 /etc/tally/key'
 run ops 'tallyfs-setup /srv/tally <next' | grep 'key revoke' | on db1 sh -e
 on db1 tally --json key list |
 	jq -e '[.keys[] | select(.key_name == "ops" and .state == "active")] | length == 1'
 expect hello on ops runuser -u daemon tally get greeting
 run ops 'echo after >/srv/tally/backups/new'
+
+step "a change of the addresses is interrupted"
+invite ops moved --client ops --backups db1
+before=$(on ops systemctl show -p MainPID tallyfs@srv-tally)
+run ops 'mkdir bin; printf "#!/bin/sh\n[ \$1 != /etc/tally ] || kill \$PPID\n" >bin/sync
+	chmod +x bin/sync; PATH=/root/bin:$PATH tallyfs-setup /srv/tally <moved || :
+	tallyfs-setup /srv/tally <moved'
+[ "$(on ops systemctl show -p MainPID tallyfs@srv-tally)" != "$before" ] ||
+	fail "the mount has the previous addresses"
 
 step "each kind of key mounts, also with new addresses"
 on ops install -d -o daemon /srv/tally/keys/app
@@ -152,6 +185,11 @@ for options in '--owner daemon' '--prefix app/ db2' --read-only; do
 	invite ops limited --client app $options
 	run ops 'tallyfs-setup --force /srv/tally <limited; ls /srv/tally/keys/app'
 	! run ops 'echo changed >/srv/tally/keys/greeting' || fail "$options had no effect"
+	# shellcheck disable=SC2086
+	invite ops limited --client app $options
+	[ "$options" = --read-only ] ||
+		refusals ops <<<'lose these locks|tally lock app/job -- tallyfs-setup /srv/tally <limited'
+	run ops 'tallyfs-setup /srv/tally <limited'
 done
 
 step "the saved settings rebuild the cluster on other machines"
