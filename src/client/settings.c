@@ -275,7 +275,7 @@ static bool is_same_address(
 	if (a->path || b->path)
 		return false;
 	return a->is_tls == b->is_tls && strcasecmp(a->host, b->host) == 0 &&
-	       strcmp(a->port, b->port) == 0;
+	       strtoul(a->port, NULL, 10) == strtoul(b->port, NULL, 10);
 }
 
 static bool list_has(const char *list, const struct tally_source *s)
@@ -359,6 +359,12 @@ static int take_from_file(struct tally_settings *s, const struct conf_file *f,
 	set_tenant(s, f->values[VAR_TENANT]);
 	if (!takes_key)
 		return 0;
+	/* A script has failed to name its key, which may have fewer rights. */
+	if (secure_getenv("TALLY_KEY"))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "TALLY_KEY is empty; name a key file, or unset it to use "
+		    "the API key in %s",
+		    f->path);
 	s->key_file = tally_strdup(f->values[VAR_KEY]);
 	return check_key(f, msg);
 }

@@ -4,6 +4,7 @@
 In each tenant, the key "who" has that tenant's name, and so shows which settings were used."""
 import ctypes
 import os
+import random
 import re
 import shutil
 import subprocess
@@ -13,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+import tallyfs
 from tallytest import BUILD, DEADLINE_S, SOURCE, Node, run, wait_for
 from tallytest.mount import Mount
 
@@ -62,6 +64,8 @@ CASES = {
     "relative socket": bad_line("TALLY_SOCKET=/a,b", "absolute"),
     "no scheme": bad_line("TALLY_URL=db1:8080", "https://HOST"),
     "bad tenant": bad_line("TALLY_TENANT=a/b", "tenant name"),
+    "key as an address": bad_line("TALLY_URL={url},{secret}", "store the key in a file"),
+    "key as a port": bad_line("TALLY_URL=https://db1:{secret}", "store the key in a file"),
     "binary": Case(error="not a text file", host=HOST + "\0"),
 
     "own file": Case("own", own=OWN, host="not read"),
@@ -95,6 +99,8 @@ CASES = {
     "socket option": Case("default", options={"source": "{socket}"}, env={"TALLY_URL": "{url}"}),
     "key variable": Case("own", env={"TALLY_KEY": "../own.key"}, options={"source": "{url}"}),
     "key option": Case("own", env={"TALLY_KEY": "/absent"}, options={"key_file": "../own.key"}),
+    "empty key variable": Case(error="key file", env={"TALLY_KEY": ""}),
+    "empty key option": Case(error="key.?file", options={"key_file": ""}),
     "CA variable": Case("host", host=HOST + "TALLY_CA=/absent", env={"TALLY_CA": "{ca}"}),
     "tenant": Case("shop", host=SHOP),
     "tenant variable": Case("own", host=SHOP, env={"TALLY_TENANT": "own"}),
@@ -207,6 +213,60 @@ def test_all_clients_agree(host, name):
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(check, ["cli", "mount", *LIBRARIES]))
+
+
+def test_both_parsers_agree_on_generated_files(host, monkeypatch):
+    """The key's file is missing, so an error shows which one would be sent to a source."""
+    if IS_SANITIZED:
+        return
+    library = ctypes.CDLL(host.dir / "libtally.so.0.0.0")
+    library.tally_last_error.restype = ctypes.c_char_p
+    draw = random.Random(os.environ.get("TEST_SEED", "1"))
+    pieces = [*" \t\r\n\v\"'#;=,:/[]@?%$0A", "", "export ", "http://", "unix:", ":8080"]
+    addresses = ["http://a", "http://a:80,b:8", "http://[::1]:8/", "http://b:8,/s"]
+
+    def mutate(text):
+        for _ in range(draw.randrange(3)):
+            at = draw.randrange(len(text) + 1)
+            text = text[:at] + draw.choice(pieces) + text[at + draw.randrange(2):]
+        return text
+
+    def in_c(source):
+        client = ctypes.c_void_p()
+        if not library.tally_client_open(source and source.encode(), None, ctypes.byref(client)):
+            library.tally_client_close(client)
+            return "no key"
+        key = re.match("cannot open key file (.*): No such", library.tally_last_error().decode())
+        return key[1] if key else "refused"
+
+    def in_python(source):
+        try:
+            tallyfs.Client(source).close()
+        except FileNotFoundError as error:
+            return error.filename
+        except (ValueError, OSError):
+            return "refused"
+        return "no key"
+
+    for name in [*host.prepare(Case())["env"], "TALLY_SOCKET"]:
+        monkeypatch.delenv(name, raising=False)
+    outcomes, differences = set(), []
+    for _ in range(int(os.environ.get("TEST_FUZZ_RUNS", 2000))):
+        address = draw.choice(addresses)
+        parts = ["TALLY_URL", f"='{address}'", "\nexport TALLY_KEY", "=/key # c",
+                 "\nTALLY_TENANT=t"]
+        n = draw.randrange(len(parts))
+        parts[n] = mutate(parts[n])
+        HOST_FILE.write_text("".join(parts))
+        source = draw.choice([None, mutate(address)])
+        c, python = in_c(source), in_python(source)
+        outcomes.add(c)
+        if "name withheld" in c and python.startswith("/"):  # it resembles a password
+            continue
+        if c != python:
+            differences.append(repr(("".join(parts), source, c, python)))
+    assert not differences, "\n".join(differences[:40])
+    assert outcomes > {"/key", "no key", "refused"}
 
 
 def test_a_set_id_program_ignores_the_user(host):

@@ -40,7 +40,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import IO, Any, NamedTuple, TypeVar
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
 __all__ = ["Change", "Client", "Conflict", "Denied", "Error", "Event", "Gap", "Lock", "LockLost",
            "Locked", "NotFound", "OutcomeUnknown", "Refused", "RolledBack", "Stream",
@@ -426,20 +426,38 @@ def _default_socket() -> str:
     return own if os.path.exists(own) or not os.path.exists(_SYSTEM_SOCKET) else _SYSTEM_SOCKET
 
 
+def _parse_url(url: str) -> _Node:
+    """Unlike urlsplit, this drops no character, and its errors quote none."""
+    match = re.fullmatch(r"(https?)://(?:\[(.+)\]|([^:/\[]+))(?::([0-9]{1,5}))?/?", url)
+    if match and not re.search(r"[\0- \x7f]", url):
+        port = int(match[4] or 8080)
+        host, mark, zone = (match[2] or match[3]).partition("%")
+        if 0 < port <= 65535:
+            return _Node((host.lower() + mark + zone, port), match[1])
+    raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
+
+
+def _has_secret(text: str) -> bool:
+    """Whether it has an API key or a password, which a lookup or an error would disclose."""
+    return bool(re.search(r"tally_(?=[\w-]*[A-Z])[\w-]{32}", text)
+                or re.search(r'://(?!@)[^/:\0- "]*(:[^\0- "]*)?@', text))
+
+
 def _parse_nodes(text: str) -> list[_Node]:
     nodes: list[_Node] = []
     for word in text.split(","):
-        if not word:
+        if word in ("", "unix:"):
             raise ValueError("the list of nodes has an empty entry")
         if nodes and nodes[-1].scheme and "/" not in word:
             word = f"{nodes[-1].scheme}://{word}"
-        if not word.startswith(("http:", "https:")):
+        # Unlike the path of a socket, a URL has a colon before any slash.
+        if _has_secret(text) or (re.match("[^/]*:", word) and re.search("[@?]", word)):
+            raise ValueError("an address cannot contain a user, a password, a query or an API key; "
+                             "store the key in a file, and name that file")
+        if word.startswith(("http:", "https:")):
+            nodes.append(_parse_url(word))
+        else:
             nodes.append(_Node(word.removeprefix("unix:")))
-            continue
-        url = urlsplit(word)
-        if not url.hostname or not re.fullmatch(r"https?://[^/@?#]+/?", word):
-            raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
-        nodes.append(_Node((url.hostname, url.port or 8080), url.scheme))
     return nodes
 
 
@@ -1044,9 +1062,9 @@ def _find_conf() -> str:
 
 
 def _parse_value(text: str) -> str:
-    if re.match(r"[ \t]+#", text):
+    if re.match(r"[ \t\r]+#", text):
         return ""
-    text = text.lstrip(" \t")
+    text = text.lstrip(" \t\r")
     mark = text[0] if text.startswith(("'", '"')) else ""
     if mark:
         value, closing, rest = text[1:].partition(mark)
@@ -1079,7 +1097,7 @@ def _check_value(name: str, value: str) -> None:
 
 
 def _parse_line(line: str) -> tuple[str, str]:
-    match = re.fullmatch(r"(?:export[ \t]+)?([^ \t=]*)[ \t]*=(.*)", line)
+    match = re.fullmatch(r"(?:export[ \t\r]+)?([^ \t\r=]*)[ \t\r]*=(.*)", line)
     if not match:
         raise ValueError("expected NAME=VALUE")
     if match[1] not in _VARIABLES:
@@ -1139,13 +1157,16 @@ def _settings(nodes: str | None, key_file: str | None, ca_file: str | None,
     conf = _read_conf(path) if path else {}
     if nodes is None:
         nodes = (_address_lists(os.environ) or _address_lists(conf) or [_default_socket()])[0]
-    key_file = key_file or os.environ.get("TALLY_KEY")
+    key_file = key_file or os.environ.get("TALLY_KEY", key_file)
     ca_file = ca_file or os.environ.get("TALLY_CA")
     tenant = tenant or os.environ.get("TALLY_TENANT")
     taken_key = None if key_file else conf.get("TALLY_KEY")
     taken_tenant = None if tenant else conf.get("TALLY_TENANT")
     used, known = _addresses(nodes), _addresses(*_address_lists(conf))
     if used <= known:
+        if taken_key and key_file == "":
+            raise ValueError("key_file or TALLY_KEY is empty; name a key file, or omit it to use "
+                             f"the API key in {path}")
         if taken_key:
             _check_key(taken_key, path)
         return nodes, key_file or taken_key, ca_file or conf.get("TALLY_CA"), tenant or taken_tenant
