@@ -101,6 +101,9 @@ static void out_head(struct http_conn *c, int status, const char *type,
 		return;
 	q = out_put(q, line, strlen(line));
 	q = out_put(q, date, strlen(date));
+	/* A proxy's cache would serve outdated data, and nginx's would serve it
+	 * even to a client without an API key. */
+	q = OUT_LIT(q, "Cache-Control: no-store\r\n");
 	if (type) {
 		q = OUT_LIT(q, "Content-Type: ");
 		q = out_put(q, type, n_type);

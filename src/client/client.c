@@ -412,6 +412,7 @@ static int client_attempt(struct client_run *r)
 	tally_parse_begin(&ps, r->a, r->on_part, r->arg);
 	r->sent = r->reused = r->is_foreign = r->is_too_large = false;
 	r->address.len = 0;
+	ps.wants_range = r->call->range != NULL;
 	ps.on_head = on_head;
 	ps.head_arg = r;
 	r->a->source = r->source->text;

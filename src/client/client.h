@@ -111,7 +111,8 @@ struct tally_request {
 	const char *idempotency; /* idempotency key, or NULL */
 	const char *if_match;    /* revision in quotes, or NULL */
 	const char *if_none_match;
-	const char *range; /* "bytes=0-99", or NULL */
+	/* "bytes=0-99", or NULL. If it is ignored, the result is TALLY_EIO. */
+	const char *range;
 	/* "SESSION[:INO[:NUMBER]]", or NULL. The write is refused unless that
 	 * lock is still held when the write is applied. */
 	const char *fence;

@@ -130,6 +130,13 @@ static int on_headers_complete(llhttp_t *http)
 		ps->err = TALLY_EIO;
 		return -1;
 	}
+	/* The caller would take the start of the file for its range. */
+	if (ps->wants_range && http->status_code == 200) {
+		ps->err = tally_fail(&ps->a->error, TALLY_EIO,
+		    "a proxy has removed the header Range; turn off its cache "
+		    "for this site");
+		return -1;
+	}
 	if (ps->on_head)
 		ps->on_head(ps, ps->head_arg);
 	/* Preallocate the body; on_body reports an allocation failure. */

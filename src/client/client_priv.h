@@ -86,7 +86,8 @@ struct tally_parse {
 	bool is_rollback;                      /* X-Tally-Rollback */
 	char server[CLIENT_VALUE_MAX];         /* Server, or "" */
 	bool is_tallyd;                        /* a header has identified it */
-	bool is_foreign; /* the response does not come from tallyd */
+	bool is_foreign;  /* the response does not come from tallyd */
+	bool wants_range; /* the request has the header Range */
 	/* Optional; called with head_arg once the headers are complete. */
 	void (*on_head)(const struct tally_parse *ps, void *arg);
 	void *head_arg;

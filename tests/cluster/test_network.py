@@ -6,6 +6,7 @@ condition, add a row to PATHS, or a test if it changes over time."""
 import contextlib
 import os
 import signal
+import sys
 import time
 
 import pytest
@@ -70,6 +71,14 @@ def tcp_proxy(*lines):
         ["listen proxy", "mode tcp", "bind :443", *lines]))
 
 
+def caching_nginx(site, sandbox):
+    """Its other sites have a cache, which ours inherits."""
+    site.nginx(sandbox, f"""
+        proxy_cache_path {sandbox.dir}/cache keys_zone=all:1m;
+        proxy_cache all; proxy_cache_valid 200 10m;
+        server {{ listen 443 ssl; location / {{ {TO_DB1} }} }}""")
+
+
 def hung(start_proxy):
     def start(site, sandbox):
         start_proxy(site, sandbox)
@@ -97,6 +106,7 @@ PATHS = {
     "HAProxy with a hung node": (hung(haproxy(DB1)), OTHERS),
     "TCP proxy with a hung node": (hung(tcp_proxy("server db1 10.9.0.1:8080")), OTHERS),
     "stock nginx": (nginx(f"location / {{ {TO_DB1} }}"), ""),
+    "caching nginx": (caching_nginx, ""),
     "shared HAProxy": (
         haproxy(DB1, "http-request return status 404 unless { hdr(host) -i proxy }"), ""),
     "slow TLS proxy": (haproxy("mode tcp", DB1, *DELAY), PROXY),
@@ -118,6 +128,31 @@ def test_the_other_site_of_a_proxy_gets_no_key(site, sandbox):
         server {{ listen 443 ssl; server_name proxy; location / {{ {TO_DB1} }} }}""")
     Clients(site, sandbox, PROXY).each(works)
     assert "tally_" not in log.read_text()
+
+
+def test_a_proxy_caches_no_value(site, sandbox):
+    caching_nginx(site, sandbox)
+    client = Cli(site, sandbox, PROXY, 30)
+    curl = "curl", "-s", "--noproxy", "*", "--cacert", site.ca, f"{PROXY}/db/api/v1/get?key=dir/a"
+    assert '"dir/a"' in client.run(*curl, "-H", f"Authorization: {site.key.read_text().strip()}")
+    assert "TALLY_EAUTH" in client.run(*curl)
+    assert client.tally("get", client.counter) == "0"
+    client.bump()
+    assert client.tally("get", client.counter) == "1"
+
+
+def test_a_whole_blob_is_not_taken_for_a_range(site, sandbox):
+    """nginx removes Range from every request that it might cache."""
+    caching_nginx(site, sandbox)
+    revision = site.admin.tally("--json", "set", "/blobs/ranges", "-",
+                                input=b"a" * (4 << 20) + b"b").json["revision"]
+    client, = Clients(site, sandbox, PROXY, kinds=[Mounted]).all
+    with pytest.raises(Failure, match="Input/output error(?s:.*)proxy has removed"):
+        client.shell(f"tail -c 1 $0/history/{revision}/blobs/ranges ||"
+                     "{ cat $0/ctl/last_error >&2; false; }")
+    with pytest.raises(Failure, match="proxy has removed"):
+        client.run(sys.executable, "-c",
+                   "import tallyfs; list(tallyfs.Client().download('/blobs/ranges'))")
 
 
 def other_certificate(site, sandbox):

@@ -52,7 +52,11 @@ class Site:
                              for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
         config = sandbox.write("nginx/nginx.conf", f"""
             daemon off; master_process off; pid {home}/pid; events {{}}
-            http {{ access_log off; {temporary} include {included}; }}""")
+            http {{
+                # The cache of another site.
+                proxy_cache_path {home}/cache keys_zone=all:1m; proxy_cache all;
+                access_log off; {temporary} include {included};
+            }}""")
         self.error_log = home / "log"
         sandbox.spawn("nginx", "-e", self.error_log, "-c", config, log="nginx")
 
@@ -87,6 +91,12 @@ def test_a_watch_is_not_buffered(site):
     with site.client().stream("watch?prefix=watched") as watch:
         site.client().post("set", {"key": "watched", "value": "x"})
         assert next(x for x in map(json.loads, watch) if x["op"] != "progress")["key"] == "watched"
+
+
+def test_a_range_reaches_the_node(site):
+    site.cluster[1].tally("set", "/blobs/range", "abc")
+    assert run("curl", "-s", "--cacert", site.ca, "-H", f"Authorization: {site.key}", "-r", "1-1",
+               f"{site.url}/db/api/v1/blob/get?key=range").out == "b"
 
 
 def test_a_hung_node_is_avoided_before_clients_give_up(sandbox, site):

@@ -1444,7 +1444,11 @@ class _Operations:
         for start in range(0, int(entry["size"]), _CHUNK_BYTES):
             headers = _header("If-Match", f'"{entry["revision"]}"')
             headers += _header("Range", f"bytes={start}-{start + _CHUNK_BYTES - 1}")
-            yield self._read("blob/get", {"key": path}, headers).body
+            response = self._read("blob/get", {"key": path}, headers)
+            if response.status != 206:
+                raise Refused("a proxy has removed the header Range; turn off its cache for this "
+                              "site", "TALLY_EIO")
+            yield response.body
 
     def publish(self, topic: str, data: Any, **options: Any) -> int:
         """Publish data as one JSON event, and return its sequence number."""

@@ -143,8 +143,7 @@ static const char ui_headers[] =
     "form-action 'none'; frame-ancestors 'none'; "
     "require-trusted-types-for 'script'; trusted-types 'none'\r\n"
     "X-Content-Type-Options: nosniff\r\n"
-    "Referrer-Policy: no-referrer\r\n"
-    "Cache-Control: no-cache\r\n";
+    "Referrer-Policy: no-referrer\r\n";
 
 int handle_ui(struct request *r, const struct ui_args *a)
 {

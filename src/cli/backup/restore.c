@@ -72,11 +72,10 @@ static int daemon_read(struct object_store *s, const char *name,
     struct tally_errmsg *msg)
 {
 	struct cli *c = ((struct daemon_store *)s)->cli;
-	char *range = tally_format("Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n",
-	    offset, offset + len - 1);
+	char *range = tally_format(
+	    "bytes=%" PRIu64 "-%" PRIu64, offset, offset + len - 1);
 	int err = daemon_request(c, "backup_data", name,
-	    &(struct tally_request){.headers = range, .all_tenants = true},
-	    msg);
+	    &(struct tally_request){.range = range, .all_tenants = true}, msg);
 
 	free(range);
 	if (err)

@@ -77,7 +77,7 @@ START_TEST(request_has_the_given_headers)
 	    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
 	    {FAKE_SEND, FAKE_OK "Content-Length: 0\r\n"
 				"X-Tally-Revision: 41\r\n\r\n"},
-	    {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY}, {FAKE_READ, NULL},
+	    {FAKE_READ, NULL}, {FAKE_RESPOND, "206 ab"}, {FAKE_READ, NULL},
 	    {FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}};
 	char key_file[160], head[512];
 	const struct passwd *user;
