@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/log.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"
 #include "offline/raftdir.h"
@@ -176,13 +177,14 @@ int quarantine_files(const struct quarantine *q, struct tally_errmsg *msg)
 
 /* --- retention */
 
-/* Returns false if a directory could not be opened. */
-static bool for_each_quarantine(
-    const char *data_dir, void (*fn)(const char *path, void *arg), void *arg)
+/* Continues after a directory that cannot be opened, and then fails. */
+static int for_each_quarantine(const char *data_dir,
+    void (*fn)(const char *path, void *arg), void *arg,
+    struct tally_errmsg *msg)
 {
 	char parent[PATH_MAX];
-	bool is_complete = true;
 	const struct dirent *e;
+	int err = 0;
 
 	for (unsigned place = 0; place < PLACES; place++) {
 		DIR *dir;
@@ -191,14 +193,14 @@ static bool for_each_quarantine(
 		    parent, sizeof(parent), "%s%s", data_dir, places[place]);
 		dir = opendir(parent);
 		if (!dir && errno != ENOENT)
-			is_complete = false;
+			err = tally_fail_errno(msg, "open", parent);
 		while (dir && (e = readdir(dir)))
 			if (is_quarantine(e->d_name))
 				fn(data_dir_path(parent, e->d_name).s, arg);
 		if (dir)
 			(void)closedir(dir);
 	}
-	return is_complete;
+	return err;
 }
 
 static void shrink_one(const char *path, void *arg)
@@ -214,7 +216,7 @@ static void shrink_one(const char *path, void *arg)
 
 void quarantine_shrink(const char *data_dir)
 {
-	(void)for_each_quarantine(data_dir, shrink_one, NULL);
+	(void)for_each_quarantine(data_dir, shrink_one, NULL, NULL);
 }
 
 /* The newest quarantine that remains. */
@@ -251,13 +253,22 @@ static void on_quarantine_found(const char *path, void *arg)
 	(void)snprintf(s->path, sizeof(s->path), "%s", path);
 }
 
-bool quarantine_tick(const char *data_dir, bool is_replaced)
+bool quarantine_tick(const char *data_dir, bool is_replaced, bool *is_failing)
 {
 	struct quarantine_summary s = {.is_replaced = is_replaced};
 	struct tally_buf reason = tally_buf(QUARANTINE_REASON_MAX);
+	struct tally_errmsg msg;
+	const int err =
+	    for_each_quarantine(data_dir, on_quarantine_found, &s, &msg);
 
+	if (err && !*is_failing)
+		tally_log(TALLY_LOG_WARN,
+		    "no chunks are collected until the data directory can be "
+		    "searched for files that a repair has set aside",
+		    F_STR("error", msg.text), F_END);
+	*is_failing = err != 0;
 	/* A failed search does not show that the operator has removed them. */
-	if (!for_each_quarantine(data_dir, on_quarantine_found, &s))
+	if (err)
 		return true;
 	if (!*s.path) {
 		alarm_clear(ALARM_REPAIRED);

@@ -34,7 +34,9 @@ int quarantine_files(
  * replacement is installed, or has been verified by the node that sends it. */
 void quarantine_shrink(const char *data_dir);
 /* Update the alarm. If is_replaced, also remove what has been redundant for a
- * day. Returns true if files may remain that are not redundant. */
-bool quarantine_tick(const char *data_dir, bool is_replaced);
+ * day. Returns true if files may remain that are not redundant. The caller
+ * retains *is_failing, initially false, so that a lasting failure to search for
+ * them is logged once. */
+bool quarantine_tick(const char *data_dir, bool is_replaced, bool *is_failing);
 
 #endif

@@ -32,6 +32,7 @@ enum {
 struct scrub {
 	struct scrub_opts opts;
 	struct blob *blob;
+	bool is_search_failing; /* see quarantine_tick */
 	bool is_holding_chunks; /* see scrub_check_quarantine */
 	pthread_t thread;
 	double credit_bytes; /* that the background scrub may verify */
@@ -250,8 +251,8 @@ static void scrub_check_file(struct scrub *s)
 /* Files that may hold the only copy of a blob record also need its chunks. */
 static void scrub_check_quarantine(struct scrub *s)
 {
-	bool must_hold =
-	    quarantine_tick(s->opts.data_dir, apply_visible(s->opts.apply) > 0);
+	bool must_hold = quarantine_tick(s->opts.data_dir,
+	    apply_visible(s->opts.apply) > 0, &s->is_search_failing);
 
 	if (must_hold != s->is_holding_chunks)
 		blob_hold(s->blob, must_hold);

@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include <utime.h>
 
+#include "base/log.h"
 #include "daemon/repair/quarantine.h"
 #include "daemon/repair/repair.h"
 #include "daemon/snapshot/snapshot.h"
@@ -213,7 +214,7 @@ START_TEST(redundant_files_expire_after_a_day_if_they_are_replaced)
 		set_aside(true);
 		ck_assert(!utime(PATH("corrupt/redundant"),
 		    &(struct utimbuf){since, since}));
-		ck_assert(!quarantine_tick(dir, is_replaced));
+		ck_assert(!quarantine_tick(dir, is_replaced, &(bool){false}));
 		ck_assert_int_eq(has_store("corrupt/state", "old"),
 		    !(is_old && is_replaced));
 	}
@@ -222,10 +223,15 @@ END_TEST
 
 START_TEST(unreadable_directory_may_hold_unique_files)
 {
+	const uint64_t warnings = tally_log_count(TALLY_LOG_WARN);
+	bool is_failing = false;
+
 	ck_assert(!rmdir(PATH("raft")));
-	ck_assert(!quarantine_tick(dir, true));
+	ck_assert(!quarantine_tick(dir, true, &is_failing));
 	ck_assert(!symlink("raft", PATH("raft"))); /* fails even for root */
-	ck_assert(quarantine_tick(dir, true));
+	for (int i = 0; i < 2; i++)
+		ck_assert(quarantine_tick(dir, true, &is_failing));
+	ck_assert_uint_eq(tally_log_count(TALLY_LOG_WARN), warnings + 1);
 }
 END_TEST
 
