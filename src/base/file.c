@@ -750,14 +750,20 @@ static bool means_no_acl(int error)
 	return error == ENODATA || error == ENOTSUP;
 }
 
+int tally_file_has_default_acl(const char *path)
+{
+	if (lgetxattr(path, DEFAULT_ACL_XATTR, NULL, 0) >= 0)
+		return 1;
+	return means_no_acl(errno) || errno == ENOENT ? 0 : -1;
+}
+
 int tally_file_has_acl(const char *path)
 {
 	if (lgetxattr(path, ACL_XATTR, NULL, 0) >= 0)
 		return 1;
-	if (means_no_acl(errno) &&
-	    lgetxattr(path, DEFAULT_ACL_XATTR, NULL, 0) >= 0)
-		return 1;
-	return means_no_acl(errno) || errno == ENOENT ? 0 : -1;
+	if (means_no_acl(errno))
+		return tally_file_has_default_acl(path);
+	return errno == ENOENT ? 0 : -1;
 }
 
 int tally_file_drop_acls(int fd, const char *path, struct tally_errmsg *msg)

@@ -135,6 +135,8 @@ int tally_file_sync(
 /* Return 1 if path has an access or default ACL, 0 if it has none, is a link or
  * is missing, and -1 with errno on failure. The kernel resolves path. */
 int tally_file_has_acl(const char *path) TALLY_MUST_CHECK;
+/* Likewise, for a default ACL alone. */
+int tally_file_has_default_acl(const char *path) TALLY_MUST_CHECK;
 /* Remove the ACLs that a new file or directory has inherited. They would extend
  * the group's rights to other users. Succeeds if there are none, or if the file
  * system has no ACLs. path is for the message. */

@@ -267,18 +267,20 @@ int cli_fail_replace(
 	else
 		tally_buf_str(&text,
 		    "since another user controls it, let only that user run ");
-	tally_buf_str(&text, r->is_private ? "`(umask 077; tally" : "`tally");
+	tally_buf_str(&text, r->is_private ? "`(umask 077; " : "`(");
+	/* A direct redirection would empty the file even if tally failed, and a
+	 * pipe would hide that failure. */
+	tally_buf_str(&text, "t=$(mktemp) && trap 'rm \"$t\"' EXIT && tally");
 	put_connection(c, true, &text);
 	put_option("-t", c->given[CLI_TENANT], &text);
 	tally_buf_printf(&text, " %s", r->command);
 	put_option("--at", c->given[CLI_AT], &text);
 	tally_buf_str(&text, *r->operand == '-' ? " -- " : " ");
 	tally_shell_word(&text, tally_bytes_str(r->operand));
-	if (r->filter)
-		tally_buf_printf(&text, " | %s", r->filter);
-	tally_buf_str(&text, " >");
+	tally_buf_printf(
+	    &text, " >\"$t\" && %s <\"$t\" >", r->filter ? r->filter : "cat");
 	tally_shell_word(&text, tally_bytes_str(r->path));
-	tally_buf_str(&text, r->is_private ? ")`" : "`");
+	tally_buf_str(&text, ")`");
 	tally_buf_u8(&text, 0);
 	status = cli_fail(
 	    c, NULL, TALLY_EEXIST, text.err ? why : (const char *)text.p);

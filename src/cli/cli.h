@@ -296,7 +296,7 @@ enum cli_nagios cli_nagios_status(int err, const char *text);
  * exit status for err, or NAGIOS_UNKNOWN for a plug-in. what may be NULL. */
 int cli_fail(const struct cli *c, const char *what, int err, const char *text);
 
-/* The shell command `tally COMMAND OPERAND | FILTER >PATH`. */
+/* The shell command `tally COMMAND OPERAND >TEMP && FILTER <TEMP >PATH`. */
 struct cli_redirection {
 	const char *command, *operand;
 	const char *filter; /* may be NULL */

@@ -69,9 +69,11 @@ static int run_topic_disconnect(struct cli *c)
 static const struct cli_cmd table_overrides[] = {
     {.op = "get", .run = cli_get,
         .details = "With --json, also prints the revision, as `tally cas "
-            "--revision` takes it. `tally cat KEY...` prints several values.",
+            "--revision` takes it. `tally cat KEY...` prints several values. "
+            "`tally blob get NAME FILE` downloads a blob, and replaces FILE "
+            "only when all of it has arrived.",
         .example = "tally get app/color\n"
-            "tally get /blobs/images/base.img >base.img"},
+            "tally blob get images/base.img base.img"},
     {.op = "history", .omit = "cursor|limit|blob|brief|min_start|max_start|hide_private",
         .complete = "k",
         .opts = CLI_BIT(CLI_LIMIT), .run = cli_history,
@@ -121,8 +123,8 @@ static const struct cli_cmd table_overrides[] = {
             "copy receives the mode of FROM, less the umask. If FROM or a "
             "directory of the store above it is private, only its owner can "
             "read it. A local file with an ACL, or of another user or group, "
-            "is not replaced; use `tally get FROM >FILE`. For directories, use "
-            "export and import.",
+            "is not replaced; the error shows how to write into it. For "
+            "directories, use export and import.",
         .example = "tally cp app/config /blobs/saved/\n"
             "tally cp ./base.img /blobs/images/\n"
             "tally cp --at 1h-ago app/config app/config.old"},

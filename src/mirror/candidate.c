@@ -7,9 +7,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/xattr.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -109,6 +109,23 @@ static int prepare(struct mirror *m, const struct layout_candidate *c,
 	return err;
 }
 
+/* The installed file would give the ACL's mask to its group. */
+static int check_no_prepared_acl(const struct layout_candidate *c,
+    const char *path, struct tally_errmsg *msg)
+{
+	char *full = tally_format("/proc/self/fd/%d/%s", c->dir.fd, path);
+	const int has_acl = tally_file_has_acl(full);
+	int err = 0;
+
+	if (has_acl < 0)
+		err = tally_fail_errno(msg, "read the ACL of", path);
+	else if (has_acl)
+		err = tally_fail(msg, TALLY_EPRECOND,
+		    "--prepare gave \"%s\" an ACL; use --owner instead", path);
+	free(full);
+	return err;
+}
+
 /* Give an entry of the copy its owner, and sync it. */
 static int finish_entry(const struct layout_candidate *c,
     const struct tree_entry *e, struct tally_errmsg *msg)
@@ -124,14 +141,8 @@ static int finish_entry(const struct layout_candidate *c,
 	    O_RDONLY | (e->kind == TALLY_KIND_DIR ? O_DIRECTORY : 0), &fd, msg);
 	if (err)
 		return err;
-	/* The installed file would give the ACL's mask to its group. */
-	if (fgetxattr(fd, "system.posix_acl_access", NULL, 0) >= 0)
-		err = tally_fail(msg, TALLY_EPRECOND,
-		    "--prepare gave \"%s\" an ACL; use --owner instead",
-		    e->path);
-	else if (errno != ENODATA && errno != ENOTSUP)
-		err = tally_fail_errno(msg, "read the ACL of", e->path);
-	else
+	err = check_no_prepared_acl(c, e->path, msg);
+	if (!err)
 		err = tree_set_attributes(fd, e, e->path, msg);
 	if (!err && !tree_is_large(&c->tree))
 		err = tally_file_sync(fd, e->path, msg);
@@ -259,10 +270,40 @@ static void warn_if_narrowed(struct mirror *m, const struct layout_candidate *c)
 	m->opts.on_event(TALLY_EPERM, 0, msg.text, m->opts.arg);
 }
 
+/* A service that relies on a default ACL may be unable to read a new file. One
+ * warning per version suffices. Installing reports an unusable directory. */
+static void warn_if_acl_ignored(struct mirror *m, const struct tree *changes)
+{
+	const char *parent = m->layout.target.parent.path;
+	struct tally_errmsg msg;
+
+	for (size_t i = 0; i < changes->n; i++) {
+		const struct tree_entry *e = &changes->v[i];
+		bool is_ignored;
+		char *path;
+
+		if (e->change != TREE_ADD || e->kind == TALLY_KIND_SYMLINK)
+			continue;
+		path = tally_format("%s/%s", parent, e->path);
+		is_ignored = tally_file_has_default_acl(dirname(path)) > 0;
+		free(path);
+		if (!is_ignored)
+			continue;
+		(void)tally_fail(&msg, TALLY_EPERM,
+		    "warning: %s/%s does not inherit the default ACL of its "
+		    "directory; admit a service with --owner, and remove that "
+		    "ACL with `setfacl -k`",
+		    parent, e->path);
+		m->opts.on_event(TALLY_EPERM, 0, msg.text, m->opts.arg);
+		return;
+	}
+}
+
 void candidate_explain(
     struct mirror *m, const struct layout_candidate *c, bool is_first)
 {
 	warn_if_narrowed(m, c);
+	warn_if_acl_ignored(m, &c->plan.changes);
 	if (m->opts.may_adopt &&
 	    (is_first || takes_over_files(&c->plan.changes)))
 		show_unmanaged(m, c);

@@ -386,7 +386,10 @@ def test_download_inherits_nothing_or_suggests_a_redirection(
         assert refusal in result.err and to.read_text() == "old"
         assert "in a root shell" in result.err
         assert ("umask 077" in result.err) == (fresh & 0o077 == 0)
-        run("sh", "-c", result.err.split("`")[1], env={"TALLY_SOCKET": store.socket})
+        advice = "sh", "-c", result.err.split("`")[1]
+        run(*advice, env={"TALLY_URL": "invalid://", "TMPDIR": to.parent}, status=(1, 2, 3))
+        assert to.read_bytes() == b"old"
+        run(*advice, env={"TALLY_SOCKET": store.socket, "TMPDIR": to.parent})
     assert rights(to) == (before if refusal else (0, 0, fresh & before[2], False))
     assert run("zcat", "-f", to).stdout == contents
     assert to.read_bytes().startswith(b"\x1f\x8b") or writer != "export-tar"
@@ -464,6 +467,18 @@ def test_mirror_changes_nothing_until_an_acl_is_removed(store, name, acl):
     run("setfacl", "-b", to / name)
     store.tally(*mirror)
     assert (to / "conf").read_text() == "2" and not (to / "tls").exists()
+
+
+@pytest.mark.parametrize("name, added", [("new", "new"), ("dir/new", "dir")])
+def test_mirror_warns_that_it_ignores_a_default_acl(store, name, added):
+    to, mirror = mirror_before_update(store)
+    assert "ACL" not in store.tally(*mirror).err
+    store.tally("set", f"{mirror[1]}/{name}", "1")
+    for options in ["--dry-run"], []:
+        assert f"{to / added} does not inherit the default" in store.tally(*mirror, *options).err
+    run("setfacl", "-k", "-m", f"u:{USER}:rx", to)
+    store.tally("set", f"{mirror[1]}/later", "1")
+    assert "ACL" not in store.tally(*mirror).err
 
 
 def test_mirror_refuses_an_acl_from_prepare(store):
