@@ -26,14 +26,13 @@ listen:
 #  key: /etc/tally/key.pem
 
 # Backups and the archive are on this machine, so they do not survive its loss.
-# Move /var/backups/tally to another disk, or use S3 with the credentials in
+# Mount another disk on /var/backups/tally, or use S3 with the credentials in
 # /etc/tally/tallyd.env. See /usr/share/doc/tallyfs/RECOVERY.md.
 backup:
   dir: /var/backups/tally/backups
   # Daily at 02:00 UTC: a full backup, then six incremental ones.
   schedule: 0 2 * * *
   full_every: 7
-  # The 14 newest backups, and the first of each of the 14 latest days.
   keep: 14
   #s3: s3://my-bucket/tally/backups
   # Encrypts backups and the archive. Store a copy elsewhere.
