@@ -2,7 +2,7 @@ dist_check_SCRIPTS += %D%/test_frozen.py
 # This builds the previous release, and runs only in `contrib/check upgrade`.
 upgrade_tests = %D%/test_rolling.py
 EXTRA_DIST += $(upgrade_tests) %D%/build-commit %D%/freeze.py %D%/frozen.py \
-	%D%/previous-release
+	%D%/library_client.py %D%/previous-release
 if HAVE_CHECK
 check_tools += %D%/append_workload
 endif

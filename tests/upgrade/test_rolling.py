@@ -1,27 +1,31 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster goes from the release in `previous-release` to this build and back, node by node.
 
-Clients, mounts and mirrors of both releases work throughout. None of their requests may fail,
-and each must take effect exactly once."""
+The commands, libraries, mounts and mirrors of both releases work and hold locks throughout. None
+of their requests may fail, and each must take effect exactly once. At the end, a backup and a
+point in the archive from each phase must restore."""
 import itertools
 import re
+import sys
 import threading
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
-from tallytest import BUILD, DEADLINE_S, Cluster, Node, run, wait_for
+from tallytest import BUILD, DEADLINE_S, SOURCE, Cluster, Node, run, wait_for
 from tallytest.mount import NO_FUSE, Mount
 
 HERE = Path(__file__).parent
+PREVIOUS = (HERE / "previous-release").read_text().split()[-1]
 SKIPPED = 77
 
 
 class Release:
-    """The three programs in a directory."""
+    """The three programs and libtally in a directory, and the Python module in another."""
 
-    def __init__(self, name, directory):
-        self.name, self.dir = name, Path(directory)
+    def __init__(self, name, directory, python):
+        self.name, self.dir, self.python = name, Path(directory), python
         self.env = {"PATH": f"{directory}:/usr/bin:/bin"}
 
     def tally(self, *arguments, **options):
@@ -58,6 +62,11 @@ class Load(threading.Thread):
         return self.release.tally("-s", ",".join(str(node.socket) for node in nodes),
                                   "--timeout", DEADLINE_S, *arguments, **options)
 
+    def start_mount(self, *options, source=None):
+        return Mount(self.sandbox, self.cluster[1], self.name, *options,
+                     source=source or self.cluster.sockets,
+                     wrapper=["env", f"PATH={self.release.env['PATH']}"]).start()
+
     def numbers(self):
         return [str(n) for n in range(1, self.done + 1)]
 
@@ -77,12 +86,12 @@ class Commands(Load):
 
 
 class Files(Load):
-    """Both mounts append to one file under a lock. Each also replaces a blob by renaming."""
+    """Both mounts append to one file under a lock. Each also replaces a blob by renaming,
+    and appends to a large one."""
 
     def prepare(self):
-        self.mount = Mount(self.sandbox, self.cluster[1], self.name,
-                           source=self.cluster.sockets,
-                           wrapper=["env", f"PATH={self.release.env['PATH']}"]).start()
+        self.mount = self.start_mount()
+        self.tally("set", f"/blobs/{self.name}.log", "-", input=" " * (256 << 10))
 
     def step(self, n):
         run("sh", "-ec", """
@@ -90,12 +99,81 @@ class Files(Load):
             flock keys/lock sh -c 'echo "$0" >>keys/lines' "$1:$2"
             echo "$2" | dd of="blobs/$1.new" conv=fsync status=none
             mv "blobs/$1.new" "blobs/$1"
+            echo "$2" >>"blobs/$1.log"
             """, self.mount, self.name, n)
 
     def verify(self, node):
         lines = [line.split(":") for line in node.tally("get", "lines").out.split()]
         assert [n for name, n in lines if name == self.name] == self.numbers()
         assert int(node.tally("get", f"/blobs/{self.name}").out) == self.done
+        assert node.tally("get", f"/blobs/{self.name}.log").out.split() == self.numbers()
+
+
+class Jobs(Load):
+    """Both releases read and rewrite one value under `tally lock`."""
+
+    def step(self, n):
+        self.tally("lock", "lock", "--", "sh", "-ec",
+                   'jobs=$(tally "$@" get jobs); tally "$@" set jobs "$jobs $0"',
+                   f"{self.name}:{n}", "-s", self.cluster.sockets, "--timeout", DEADLINE_S)
+
+    def verify(self, node):
+        jobs = [job.split(":") for job in node.tally("get", "jobs").out.split()]
+        assert [n for name, n in jobs if name == self.name] == self.numbers()
+
+
+class Service(Load):
+    """A process on a host without a node, which holds the lock NAME.held during the whole test.
+    For each line of input, command() increments NAME under that lock and prints the result."""
+
+    def prepare(self):
+        self.urls = ",".join(node.url() for node in self.cluster)
+        self.key = self.sandbox.write(f"{self.name}.key", self.cluster[1].create_key())
+        self.process = self.sandbox.spawn(
+            *self.command(), log=f"{self.name}.log", stdin=PIPE, stdout=PIPE, bufsize=0,
+            env={**self.release.env, "PYTHONPATH": self.release.python, "TALLY_SOCKET": None,
+                 "TALLY_URL": self.urls, "TALLY_KEY": self.key, "TALLY_CA": self.cluster.ca})
+
+    def step(self, n):
+        self.process.stdin.write(b"\n")
+        assert self.process.stdout.readline() == b"%d\n" % n
+
+    def stop(self):
+        super().stop()
+        self.process.stdin.close()
+        self.process.stdout.close()
+        self.process.wait(DEADLINE_S)
+
+    def verify(self, node):
+        assert self.process.returncode == 0
+        assert int(node.tally("get", self.name).out) == self.done
+
+
+class Lock(Service):
+    def command(self):
+        return (self.release.dir / "tally", "lock", "--lease", 60, f"{self.name}.held", "--",
+                "sh", "-ec", 'while read -r _; do tally --timeout "$1" bump "$0"; done',
+                self.name, DEADLINE_S)
+
+
+class Flock(Service):
+    def command(self):
+        self.mount = self.start_mount(f"keyfile={self.key}", f"ca={self.cluster.ca}",
+                                      source=self.urls)
+        path = self.mount.path / "keys" / self.name
+        return ("flock", f"{path}.held", "sh", "-ec", """
+            echo 0 >"$0"
+            while read -r _; do n=$(cat "$0"); echo $((n + 1)) >"$0"; cat "$0"; done""", path)
+
+
+class Python(Service):
+    def command(self):
+        return sys.executable, "-B", HERE / "library_client.py", self.name, self.urls
+
+
+class Libtally(Python):
+    def command(self):
+        return *super().command(), self.release.dir / "libtally.so.0.0.0"
 
 
 class Rollouts(Load):
@@ -116,6 +194,7 @@ class Rollouts(Load):
         process = self.sandbox.spawn(
             release.dir / "tally", "-s", self.cluster.sockets, "mirror", self.name, directory,
             "--rollout", 1, log=f"{directory.name}.log")
+        self.sandbox.callback(self.stop)  # before the mirror, for which a step waits
         self.mirrors = [*{*self.mirrors, directory}]
         return process
 
@@ -125,25 +204,31 @@ class Rollouts(Load):
 
 @pytest.fixture
 def previous():
-    commit = (HERE / "previous-release").read_text().split()[-1]
-    built = run(HERE / "build-commit", commit, status=(0, SKIPPED))
+    built = run(HERE / "build-commit", PREVIOUS, status=(0, SKIPPED))
     if built.status or NO_FUSE:
         pytest.skip(NO_FUSE or built.out.strip())
-    return Release("old", built.out.strip())
+    return Release("old", built.out.strip(), Path(built.out.strip()) / "python")
 
 
 class Upgrade:
     def __init__(self, sandbox, old, new):
         self.sandbox, self.old, self.new = sandbox, old, new
+        certificate, key = sandbox.certificate("server")
         self.cluster = Cluster(sandbox, symmetric=True, env=old.env, config={
+            "tls": {"cert": certificate, "key": key, "expiry_warning": 0},
             "backup": {"dir": sandbox.dir / "repository",
                        "key_file": sandbox.write("backup.key", "k" * 32)},
             "archive": {"enabled": True}}).name_members()
         for node in self.cluster:
             node.release = old
+            node.options += ["--listen-public", f"127.0.0.1:{sandbox.free_port()}"]
+        self.cluster.ca = certificate
         self.cluster.start()
+        self.cluster[1].tally("set", "jobs", "")
         self.loads = [kind(sandbox, self.cluster, release)
-                      for kind in (Commands, Files, Rollouts) for release in (old, new)]
+                      for kind in (Commands, Files, Jobs, Lock, Flock, Python, Libtally, Rollouts)
+                      for release in (old, new)]
+        self.points = []
         self.mirrors = [(load, release.name, load.start_mirror(release, release.name))
                         for load in self.loads[-2:] for release in (old, new)]
         self.restores = itertools.count(1)
@@ -212,16 +297,45 @@ class Upgrade:
             assert int(restored.tally("get", self.loads[0].name).out) >= acknowledged
             restored.stop()
 
+    def check_locks(self):
+        """Each held lock excludes both kinds of lock of both releases."""
+        names = [f"{load.name}.held" for load in self.loads if isinstance(load, Service)]
+        for load in self.loads:
+            if isinstance(load, Files):
+                for name in names:
+                    load.tally("lock", "-n", name, "true", status=1)
+                    run("flock", "-n", "-E", 42, load.mount.path / "keys" / name, "true", status=42)
+
+    def end_phase(self, phase):
+        """Record a backup and a revision, with the value that each has in the blob "phase"."""
+        self.check_locks()
+        leader = self.cluster.leader()
+        leader.tally("set", "/blobs/phase", phase)
+        self.points.append((leader.tally("backup", "create", "--incremental").out.strip(), phase))
+        self.progress()
+        value = f"after {phase}"
+        revision = leader.tally("--json", "set", "/blobs/phase", value).json["revision"]
+        self.points.append((revision, value))
+        self.wait_for_archive(revision)
+
+    def wait_for_archive(self, revision):
+        wait_for(lambda: self.cluster.leader().tally("--json", "archive", "status", status=None)
+                 .json["archived_revision"] >= revision, "the archive")
+
+    def restore_points(self, release, points):
+        for point, value in points:
+            print(f"the {release.name} release restores {point}: {value}")
+            node = self.restore(release, point)
+            assert node.tally("get", "/blobs/phase").out == value
+            node.stop()
+
     def verify(self):
         for load in self.loads:
             assert load.is_alive(), f"{load.name} has failed"
             load.stop()
             print(f"{load.name}: {load.done} steps")
         self.cluster.converge()
-        leader = self.cluster.leader()
-        revision = leader.api.get("/status")["revision"]
-        wait_for(lambda: leader.tally("--json", "archive", "status", status=None)
-                 .json["archived_revision"] >= revision, "the archive")
+        self.wait_for_archive(self.cluster.leader().api.get("/status")["revision"])
         for node in *self.cluster, self.restore(self.new):
             for load in self.loads:
                 load.verify(node)
@@ -231,26 +345,37 @@ class Upgrade:
 
 
 def test_forward_back_and_forward_again_under_load(sandbox, previous):
-    old, new = previous, Release("new", BUILD)
+    old, new = previous, Release("new", BUILD, SOURCE / "contrib/python")
     upgrade = Upgrade(sandbox, old, new)
     n1, n2, n3 = upgrade.cluster
     n1.tally("backup", "create", "before-upgrade")
+    upgrade.end_phase("old")
 
     upgrade.replace(n1, new)
     upgrade.exchange_backups()
+    upgrade.end_phase("mixed")
     upgrade.crash(n2, new)
     upgrade.restart(n3, new)
     upgrade.swap_mirrors()
+    upgrade.end_phase("new")
 
     upgrade.replace(n2, old)
     upgrade.crash(n3, old)
     upgrade.restart(n1, old)
+    upgrade.end_phase("rolled back")
 
     for node in upgrade.cluster:
         upgrade.restart(node, new)
+    upgrade.end_phase("new again")
+    before_finalizing = list(upgrade.points)
+
     n1.wait_for_tally("upgrade", "finalize")
     upgrade.progress()
+    upgrade.crash(upgrade.cluster.leader(), new)
+    upgrade.end_phase("finalized")
     upgrade.verify()
+    upgrade.restore_points(new, upgrade.points)
+    upgrade.restore_points(old, before_finalizing)
 
 
 def test_every_setting_of_the_previous_release_is_accepted(sandbox, previous):
@@ -258,3 +383,10 @@ def test_every_setting_of_the_previous_release_is_accepted(sandbox, previous):
     settings = run(previous.dir / "tallyd", *check).out
     assert "max_conns" in settings
     run(BUILD / "tallyd", *check, "-c", sandbox.write("all.yaml", settings))
+
+
+def test_packaged_configuration_is_unchanged(previous):
+    """Even a new comment makes dpkg offer to replace a node's settings, or fail without a
+    terminal."""
+    run("git", "-C", SOURCE, "diff", "--exit-code", PREVIOUS, "--", "contrib/tally.yaml",
+        "contrib/systemd/tallyd.env", "contrib/logrotate/tallyd")
