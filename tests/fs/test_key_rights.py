@@ -206,6 +206,20 @@ def test_the_files_of_root_cannot_be_changed_or_moved(sandbox, site, space):
     assert host.mount.stored(space, "top") == host.mount.stored(space, "etc/file") == b"x"
 
 
+@pytest.mark.parametrize("writer, reader", [
+    ("--owner 7", "--owner 8"), ("--owner 7 --prefix hash", "--owner 8 --prefix hash"),
+    ("--prefix hash", "--owner 8 --prefix hash"), ("--owner 7:1", "--owner 7:2")])
+def test_a_hash_grants_nothing_to_a_key_with_other_rights(shared_node, writer, reader):
+    first, second = (shared_node.client(key=shared_node.create_key(*options.split()))
+                     for options in (writer, reader))
+    with first, second:
+        digest = first.post("blob/chunk", os.urandom(8))["hash"]
+        first.expect(200, "GET", f"blob/chunk?hash={digest}")
+        second.get(f"blob/chunk?hash={digest}&length=1", fails="EACCES")
+        second.post(f"blob/patch?hash={digest}&size=4", fails="EACCES")
+        second.post("blob/retain", bytes.fromhex(digest), fails="EACCES")
+
+
 def test_only_the_prefix_can_be_created_in_a_top_directory(sandbox, node):
     """With HEAD and config in it, root's git would take keys/ for a repository of root."""
     plain, prefixed = (sandbox.write(name, node.create_key("--owner", str(APP), *options))
