@@ -385,13 +385,24 @@ static void finish(struct job *j)
 	trim(b, "", REMEMBERED_MAX);
 }
 
-static int check_idle(struct backups *b, struct tally_errmsg *msg)
+static bool keeps_out(const struct creation *c, enum backup_requester requester)
+{
+	if (c->phase == CREATION_DONE || c->order->requester != requester)
+		return false;
+	/* Expired backups free their space only while none is being written. */
+	if (requester == BACKUP_BY_USER)
+		return true;
+	return c->phase == CREATION_RUNNING;
+}
+
+static int check_idle(struct backups *b, enum backup_requester requester,
+    struct tally_errmsg *msg)
 {
 	list_each(i, &b->attempts)
 	{
 		const struct creation *c = list_of(i, struct creation, node);
 
-		if (c->phase != CREATION_RUNNING || c->is_scheduled)
+		if (!keeps_out(c, requester))
 			continue;
 		if (!*c->first_id)
 			return tally_fail(msg, TALLY_EBUSY,
@@ -413,13 +424,17 @@ int backups_create(
 	c->job.done = finish;
 	c->started.run = on_started;
 	c->order = o;
-	c->is_scheduled = o->is_needed;
+	c->is_scheduled = o->requester == BACKUP_BY_SCHEDULE;
 	(void)snprintf(
 	    c->attempt.label, sizeof(c->attempt.label), "%s", o->label);
 	(void)pthread_mutex_lock(&b->lock);
-	err = check_idle(b, msg);
-	if (!err && (err = backups_submit(b, &c->job)))
-		(void)tally_fail(msg, err, "%s", c->job.msg.text);
+	err = check_idle(b, o->requester, msg);
+	if (!err) {
+		err = c->is_scheduled ? backups_submit_scheduled(b, &c->job)
+				      : backups_submit(b, &c->job);
+		if (err)
+			(void)tally_fail(msg, err, "%s", c->job.msg.text);
+	}
 	if (!err)
 		list_add_tail(&b->attempts, &c->node);
 	(void)pthread_mutex_unlock(&b->lock);

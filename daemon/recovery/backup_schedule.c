@@ -221,7 +221,7 @@ static void on_second(struct host *h, void *state)
 		return;
 	s->has_data = host_revision(h) > 0;
 	s->is_leader = view.is_leader;
-	s->is_busy = backups_submit(s->backups, &s->check) == 0;
+	s->is_busy = backups_submit_scheduled(s->backups, &s->check) == 0;
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
@@ -233,6 +233,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	s->check.run = run_check;
 	s->check.done = on_checked;
 	s->order = (struct backup_order){.label = SCHEDULE_LABEL,
+	    .requester = BACKUP_BY_SCHEDULE,
 	    .layers_max = h->opts.conf->backup.full_every,
 	    .is_needed = is_needed,
 	    .on_done = on_backup_done};

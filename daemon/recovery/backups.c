@@ -17,7 +17,6 @@
 #define METRICS_FILE "backup-metrics"
 
 enum {
-	JOBS_MAX = 64,
 	PEER_JOBS_MAX = 8,
 	PEER_QUEUE_MAX = 256,
 	METRICS_FILE_MAX = 4096,
@@ -30,14 +29,24 @@ struct backups *backups_of(struct host *h)
 
 /* --- Jobs */
 
-int backups_submit(struct backups *b, struct job *j)
+static int submit(struct backups *b, struct job_pool *pool, struct job *j)
 {
 	j->arg = b;
 	/* SERVICE_CANCEL precedes the cancellation of the pool. */
 	if (b->is_stopping)
 		return tally_fail(
 		    &j->msg, TALLY_EAGAIN, "this node is stopping");
-	return job_submit(b->pool, j);
+	return job_submit(pool, j);
+}
+
+int backups_submit(struct backups *b, struct job *j)
+{
+	return submit(b, b->pool, j);
+}
+
+int backups_submit_scheduled(struct backups *b, struct job *j)
+{
+	return submit(b, b->schedule_pool, j);
 }
 
 void backups_progress_json(const char *step, const char *unit, uint64_t done,
@@ -134,7 +143,8 @@ static void on_init(struct host *h, void *state)
 
 	b->host = h;
 	b->conf = h->opts.conf;
-	b->pool = host_pool_new(h, "backup", JOBS_MAX, 0);
+	b->pool = host_pool_new(h, "backup", BACKUP_JOBS_MAX, 0);
+	b->schedule_pool = host_pool_new(h, "backup-schedule", 1, 1);
 	b->peer_pool =
 	    host_pool_new(h, "backup-peer", PEER_JOBS_MAX, PEER_QUEUE_MAX);
 	(void)pthread_mutex_init(&b->lock, NULL);

@@ -14,6 +14,8 @@ extern const struct service backup_service;
 /* Runs backup.schedule; must be added after backup_service. */
 extern const struct service backup_schedule_service;
 
+enum { BACKUP_JOBS_MAX = 64 }; /* that backups_submit accepts at a time */
+
 struct backups;
 
 /* --- API thread */
@@ -30,8 +32,16 @@ static inline struct backups *job_backups(const struct job *j)
 	return j->arg;
 }
 
+/* Each can have one backup running, so that none can keep out another. */
+enum backup_requester {
+	BACKUP_BY_SCHEDULE,
+	BACKUP_BY_ADMINISTRATOR,
+	BACKUP_BY_USER, /* backup.group, or an API key with "backups" */
+};
+
 /* A request for a backup, which must stay valid until on_done. */
 struct backup_order {
+	enum backup_requester requester;
 	const char *label;
 	const char *tenant; /* NULL for all tenants */
 	size_t layers_max;  /* as in struct snapshot_order */
@@ -46,8 +56,8 @@ struct backup_order {
 };
 
 /* Back up the state that is visible on this node, and then apply the retention
- * limits. Fails with TALLY_EBUSY if a backup that a client requested is
- * running. A scheduled one does not delay clients. */
+ * limits. Fails with TALLY_EBUSY if a backup of the same requester is
+ * running. */
 int backups_create(struct backups *b, struct backup_order *o,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

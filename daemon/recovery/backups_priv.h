@@ -17,8 +17,9 @@ struct backups {
 
 	/* API thread. */
 	struct job_pool *pool;
-	struct job_pool *peer_pool; /* serves the other members */
-	struct drill *drill;        /* the current or last one, or NULL */
+	struct job_pool *schedule_pool; /* which clients cannot fill */
+	struct job_pool *peer_pool;     /* serves the other members */
+	struct drill *drill;            /* the current or last one, or NULL */
 	bool is_stopping;
 
 	pthread_mutex_t lock; /* protects the rest; never held across I/O */
@@ -40,6 +41,8 @@ struct backup_attempt {
 
 /* --- backups.c */
 
+/* Like backups_submit, for the one job of the schedule. API thread. */
+int backups_submit_scheduled(struct backups *b, struct job *j) TALLY_MUST_CHECK;
 /* Save the metrics and the drill's alarm for a restart. Blocks; any thread. */
 void backups_save_metrics(struct backups *b);
 

@@ -119,6 +119,8 @@ const char *share_pool_name(enum share_pool pool)
 	    [SHARE_HISTORY_SCANS] = "history_scans",
 	    [SHARE_PAST_READS] = "past_reads",
 	    [SHARE_KEY_CREATIONS] = "key_creations",
+	    [SHARE_BACKUP_JOBS] = "backup_jobs",
+	    [SHARE_BACKUP_DOWNLOADS] = "backup_downloads",
 	};
 
 	return names[pool];

@@ -139,6 +139,7 @@ def test_backups_cannot_be_restored_deleted_or_browsed(sandbox, site):
                         ("DELETE", f"backups/{name}"), ("POST", f"restore?from={name}&yes=1"),
                         ("GET", f"admin/diff?old={name}&new={name}"),
                         ("GET", f"get?key=file&point={name}&rebuild=1"),
+                        ("POST", f"admin/drill?id={name}"),  # it would clear drill_failed
                         ("POST", "admin/api/create?key_name=stronger")]:
                     refused(client.request(method, target, **claim), "EPERM")
     host.tally("backup", "verify", name)
@@ -156,6 +157,37 @@ def test_a_backup_in_plaintext_cannot_be_downloaded(sandbox, node):
         node.start(env={"TALLY_BACKUP_KEY_FILE": new_backup_key(sandbox)})
         client.expect(200, "GET", f"backups/{client.post('backups')['id']}/data")
         assert client.request("GET", target).status in (400, 403)
+
+
+def test_a_slow_backup_keeps_out_neither_root_nor_the_schedule(sandbox):
+    def running():
+        return {b["label"] for b in node.api.get("backups")["backups"] if b["state"] == "running"}
+
+    node = Node(sandbox).start()
+    key = node.create_key("--backups", "--read-only")
+    node.api.post("blob/set?key=b", os.urandom(1 << 20))
+    node.stop()
+    node.start(env={"TALLY_BACKUP_SCHEDULE": "1s", "TALLY_BACKUP_RATE_LIMIT": 1024})
+    with node.client(key=key) as client:
+        client.expect(202, "POST", "backups?async=1&label=key&tenant=default")
+        client.post("backups?async=1", fails="EBUSY")
+    node.api.expect(202, "POST", "backups?async=1&label=root")
+    wait_for(lambda: running() == {"key", "root", "scheduled"}, "three backups")
+
+
+def test_stalled_downloads_are_limited(sandbox):
+    node = Node(sandbox, env={"TALLY_BACKUP_KEY_FILE": new_backup_key(sandbox)}).start()
+    node.api.post("blob/set?key=b", os.urandom(3 << 20))
+    target = f"backups/{node.api.post('backups')['id']}/data"
+    with node.client(key=node.create_key("--backups", "--read-only")) as client:
+        for _ in range(12):
+            stalled = sandbox.enter_context(client.connect())
+            stalled.sendall(client.encode("GET", target))
+            assert stalled.recv(12) == b"HTTP/1.1 200"
+        client.get(target, fails="EBUSY")
+        node.api.expect(200, "GET", target)
+        stalled.close()
+        wait_for(lambda: client.request("GET", target).status == 200, "a free place")
 
 
 # --- owner

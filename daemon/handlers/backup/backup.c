@@ -32,6 +32,9 @@ int backup_submit(struct request *r, struct job *j)
 	/* Backups are most needed when the node is out of service. */
 	if (err && !r->host->parts.node)
 		return err;
+	err = request_hold(r, SHARE_BACKUP_JOBS, 1, BACKUP_JOBS_MAX);
+	if (err)
+		return err;
 	err = backups_submit(backups_of(r->host), j);
 	if (err)
 		return request_fail(r, err, "%s", j->msg.text);
@@ -251,6 +254,8 @@ int handle_backup_new(struct request *r, const struct backup_new_args *a)
 
 	c->request = r;
 	c->order = (struct backup_order){.label = a->has_label ? a->label : "",
+	    .requester = request_is_cluster_admin(r) ? BACKUP_BY_ADMINISTRATOR
+						     : BACKUP_BY_USER,
 	    .layers_max = a->incremental ? MANIFEST_LAYERS_MAX : 0,
 	    .on_started = a->async ? on_started : NULL,
 	    .on_done = on_created};

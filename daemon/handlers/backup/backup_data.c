@@ -18,6 +18,7 @@
 enum {
 	READ_SIZE = 1 << 20,
 	QUEUED_MAX = 1 << 20,
+	DOWNLOADS_MAX = 16, /* each holds several copies of a chunk */
 	IDLE_MAX = 4,
 	IDLE_MS = 2000,
 };
@@ -282,7 +283,11 @@ static void on_opened(struct job *j)
 int handle_backup_data(struct request *r, const struct backup_data_args *a)
 {
 	struct download *d = r->context = arena_alloc(&r->arena, sizeof(*d));
+	const int err =
+	    request_hold(r, SHARE_BACKUP_DOWNLOADS, 1, DOWNLOADS_MAX);
 
+	if (err)
+		return err;
 	d->request = r;
 	d->query = location_query(a->id, NULL);
 	d->export = take_idle(r->host, a->id);

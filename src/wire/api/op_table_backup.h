@@ -23,8 +23,8 @@ OP(backup_new,
     .cli = "backup create", .ctl = "backups/new",
     .help = "create and verify a backup",
     .details = "The backup includes every acknowledged write, unless "
-        "consistency is local. A node runs one requested backup at a "
-        "time. An "
+        "consistency is local. A node runs one backup at a time for "
+        "administrators, and one for other clients. An "
         "incremental backup becomes a full one if it has no usable parent.",
     .result = "MANIFEST or {id}; the latter with async, and status 202")
 
@@ -197,7 +197,7 @@ OP(backup_drill,
         "backup, and then the archive)")
     ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),
     .routes = {V1 "admin/drill"}, .methods = OP_POST, .role = OP_ADMIN,
-    .flags = BACKUP_USERS, .slow = true, .cli = "backup drill",
+    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
     .ctl = "ctl/drill",
     .help = "restore a backup into a scratch directory and verify the result",
     .result = "{state: idle|running|done|failed, id, done, total, message, "
