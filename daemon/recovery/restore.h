@@ -34,6 +34,7 @@ struct restore_order {
 	bool accepts_namesakes; /* different tenants of the source's names */
 	bool is_dry_run;
 	struct cmd_caller caller;
+	struct cmd_fence fence;          /* of the commit */
 	struct tally_bytes idem;         /* idempotency key; may be empty */
 	struct tally_buf *out;           /* receives the JSON result */
 	struct tally_errmsg *incomplete; /* see undo_explain_incomplete */

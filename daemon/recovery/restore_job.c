@@ -547,6 +547,7 @@ static int apply_source(struct restore_job *j)
 	    .tenant = tally_bytes_str(j->source.tenant),
 	    .key = tally_bytes_str(o->prefix ? o->prefix : ""),
 	    .idem = o->idem,
+	    .fence = o->fence,
 	    .caller = o->caller,
 	    .undo = o->undo};
 	j->commit.undo.tree.digest = tally_bytes(j->digest, sizeof(j->digest));

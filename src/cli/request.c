@@ -187,6 +187,8 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 		request->idempotency = c->id;
 		request->fence = cli_getenv("TALLY_FENCE");
 	}
+	if (strcmp(op->name, "restore") == 0)
+		request->fence = cli_getenv("TALLY_FENCE");
 	if (!request->interrupted && c->wait_ms) {
 		request->interrupted =
 		    reads_past(&c->call) && isatty(STDERR_FILENO)

@@ -266,3 +266,18 @@ def test_a_lock_stays_with_its_name(shared_node, case):
     assert [(x["session"], x["granted"]) for x in node.api.get(f"lock?key={name}")["locks"]] == [
         (waiter["session"], True)]
     node.api.post("lock/release", {"session": waiter["session"]})
+
+
+def test_a_restore_is_fenced(sandbox, node):
+    node.tally("set", "a", "old")
+    backup = node.tally("backup", "create").out.strip()
+    node.tally("backup", "download", backup, sandbox.dir / "b.tar")
+    for source in backup, sandbox.dir / "b.tar":  # from the history, and staged
+        for scope in [], ["/keys/a"]:
+            restore = "restore", source, *scope, "--yes"
+            node.tally("set", "a", "new")
+            lost = node.tally("lock", "job", "printenv", "TALLY_FENCE").out.strip()
+            assert "fenced" in node.tally(*restore, env={"TALLY_FENCE": lost}, status=1).err
+            assert node.api.get("get?key=a")["data"] == "new"
+            node.tally("lock", "job", "--", "tally", *restore)
+            assert node.api.get("get?key=a")["data"] == "old"

@@ -58,6 +58,7 @@ static int stage(struct undo *u)
 	    *u->saved.manifest.tenant ? u->saved.manifest.tenant : NULL;
 	o->is_dry_run = u->is_dry_run;
 	o->caller = u->cmd.caller;
+	o->fence = u->cmd.fence;
 	o->idem = u->cmd.idem;
 	o->out = &r->out;
 	o->incomplete = &c->undo.incomplete;
@@ -147,6 +148,9 @@ int handle_restore(struct request *r, const struct restore_args *a)
 
 	undo_init(u, r, CMD_RESTORE);
 	u->cmd.caller.flags = 0;
+	if (apply_log_format(r->host->parts.apply) >=
+	    CMD_VERSION_FENCED_RESTORES)
+		u->cmd.fence = r->headers.fence;
 	u->cmd.undo.policy = a->skip_conflicts ? UNDO_SKIP : UNDO_REFUSE;
 	u->is_dry_run = a->dry_run;
 	u->saved_name = a->has_saved ? a->saved : NULL;

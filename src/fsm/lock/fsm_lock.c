@@ -524,6 +524,15 @@ static int lock_check_grant(struct fsm_ctx *c, const struct cmd_fence *fence)
 	return TALLY_ESESSION;
 }
 
+/* Only the cluster's administrator restores, and possibly several tenants. */
+static bool fence_may_be_of_any_tenant(struct fsm_ctx *c)
+{
+	if (c->command != CMD_RESTORE && c->command != CMD_RESTORE_COMMIT)
+		return false;
+	return fsm_log_format(store_state(c->txn)) >=
+	       CMD_VERSION_FENCED_RESTORES;
+}
+
 int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
 {
 	struct lock_session s;
@@ -531,7 +540,9 @@ int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
 
 	if (err)
 		return err;
-	if (s.tenant != c->tenant.id || s.is_revoked)
+	if (s.tenant != c->tenant.id && !fence_may_be_of_any_tenant(c))
+		return TALLY_ESESSION;
+	if (s.is_revoked)
 		return TALLY_ESESSION;
 	return fence->ino ? lock_check_grant(c, fence) : 0;
 }
