@@ -13,12 +13,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
 #include "base/file.h"
 #include "base/libc.h"
 #include "base/mem.h"
@@ -26,6 +28,7 @@
 
 enum {
 	MOUNTS_POLL_MS = 50,
+	MOUNTS_RETRY_MAX_MS = 1000,
 	MOUNTS_IDENTIFY_MS = 1000, /* for each attempt to learn a cluster */
 	MOUNTS_RESULT_FD = STDERR_FILENO + 1,
 };
@@ -116,7 +119,7 @@ static _Noreturn void query_main(query_fn *fn, const char *subject, int fd)
 	_exit(write(MOUNTS_RESULT_FD, &result, sizeof(result)) < 0);
 }
 
-/* Returns 0 once fd is readable, or else EINTR or ETIMEDOUT. */
+/* Returns 0 once fd is readable, or else EINTR or ETIMEDOUT. fd may be -1. */
 static int query_wait(const struct mounts *m, int fd, tally_msec until_ms)
 {
 	struct pollfd ready = {.fd = fd, .events = POLLIN};
@@ -276,15 +279,21 @@ static struct query_result identify(
 static int pass_barrier(const struct mounts *m, const char *path)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + m->timeout_ms;
+	struct tally_backoff backoff = {
+	    .first_ms = MOUNTS_POLL_MS, .max_ms = MOUNTS_RETRY_MAX_MS};
 
 	for (;;) {
 		const tally_msec left_ms = until_ms - tally_clock_mono_ms();
 		const int error =
 		    query_run(m, query_barrier, path, left_ms).error;
+		tally_msec retry_ms;
 
 		if (error != EAGAIN || left_ms <= 0 || m->interrupted(m->arg))
 			return error;
-		(void)poll(NULL, 0, MOUNTS_POLL_MS);
+		retry_ms = tally_clock_mono_ms() +
+			   tally_backoff_next(&backoff, tally_clock_mono_ns());
+		if (query_wait(m, -1, MIN(retry_ms, until_ms)) == EINTR)
+			return EINTR;
 	}
 }
 
