@@ -118,6 +118,8 @@ limit $page daemon BLOB_LOADS_MAX 1 '`loads` (@,'
 limit $page daemon SCANS_MAX 1 '`history_scans` (@)'
 limit $page daemon PAST_READS_MAX 1 '`past_reads` (@)'
 limit $page daemon KEY_CREATIONS_MAX 1 '`key_creations` (@)'
+limit $page daemon BACKUP_JOBS_MAX 1 '`backup_jobs` (@)'
+limit $page daemon EXPORTS_MAX 1 '`backup_downloads` (@)'
 limit $page src/fsm FSM_LOCKS_TENANT_MAX 1 'queued locks. Limit: @;'
 limit $page src/fsm FSM_IDEM_BYTES_MAX $MiB 'from 8 to @ MiB'
 

@@ -18,7 +18,7 @@
 enum {
 	READ_SIZE = 1 << 20,
 	QUEUED_MAX = 1 << 20,
-	DOWNLOADS_MAX = 16, /* each holds several copies of a chunk */
+	EXPORTS_MAX = 16, /* each holds several copies of a chunk */
 	IDLE_MAX = 4,
 	IDLE_MS = 2000,
 };
@@ -283,8 +283,7 @@ static void on_opened(struct job *j)
 int handle_backup_data(struct request *r, const struct backup_data_args *a)
 {
 	struct download *d = r->context = arena_alloc(&r->arena, sizeof(*d));
-	const int err =
-	    request_hold(r, SHARE_BACKUP_DOWNLOADS, 1, DOWNLOADS_MAX);
+	const int err = request_hold(r, SHARE_BACKUP_DOWNLOADS, 1, EXPORTS_MAX);
 
 	if (err)
 		return err;
