@@ -524,13 +524,16 @@ static int lock_check_grant(struct fsm_ctx *c, const struct cmd_fence *fence)
 	return TALLY_ESESSION;
 }
 
-/* Only the cluster's administrator restores, and possibly several tenants. */
+/* These administrative commands do not run in the tenant of their client. */
 static bool fence_may_be_of_any_tenant(struct fsm_ctx *c)
 {
-	if (c->command != CMD_RESTORE && c->command != CMD_RESTORE_COMMIT)
+	if (fsm_log_format(store_state(c->txn)) < CMD_VERSION_ADMIN_FENCES)
 		return false;
-	return fsm_log_format(store_state(c->txn)) >=
-	       CMD_VERSION_FENCED_RESTORES;
+	if (c->command == CMD_RESTORE || c->command == CMD_RESTORE_COMMIT)
+		return true;
+	if (c->command == CMD_LIMITS || c->command == CMD_TENANT_CREATE)
+		return true;
+	return c->space == TALLY_SPACE_AUTH;
 }
 
 int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)

@@ -30,8 +30,8 @@ enum {
 	CMD_VERSION_KEY_RIGHTS = 13,
 	/* Likewise: the journal records how a blob chunk was overwritten. */
 	CMD_VERSION_CHUNK_DIFFERENCES = 13,
-	/* A restore can have a fence, of any tenant. */
-	CMD_VERSION_FENCED_RESTORES = 13,
+	/* Restores and other administration accept a fence of any tenant. */
+	CMD_VERSION_ADMIN_FENCES = 13,
 	CMD_VERSION_NEWEST = CMD_VERSION_NAME_LOCKS, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
