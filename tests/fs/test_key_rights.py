@@ -241,8 +241,8 @@ def test_the_files_of_root_cannot_be_changed_or_moved(sandbox, site, space):
 @pytest.mark.parametrize("writer, reader", [
     ("--owner 7", "--owner 8"), ("--owner 7 --prefix hash", "--owner 8 --prefix hash"),
     ("--prefix hash", "--owner 8 --prefix hash"), ("--owner 7:1", "--owner 7:2")])
-def test_a_hash_grants_nothing_to_a_key_with_other_rights(shared_node, writer, reader):
-    first, second = (shared_node.client(key=shared_node.create_key(*options.split()))
+def test_a_hash_grants_nothing_to_a_key_with_other_rights(site, writer, reader):
+    first, second = (site[1].client(key=site[1].create_key(*options.split()))
                      for options in (writer, reader))
     with first, second:
         digest = first.post("blob/chunk", os.urandom(8))["hash"]
