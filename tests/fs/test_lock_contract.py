@@ -125,6 +125,16 @@ def test_an_emptied_file_is_stored_before_the_unlock(sandbox, node):
     assert mount.stored("keys", "queue") == b""
 
 
+def test_a_holder_can_administer_through_the_mount(mount):
+    for tenant, lock in ("a", ["flock", "keys/job"]), ("b", ["tally", "lock", "job", "--"]):
+        run(*lock, "sh", "-ec", f"""
+            echo {tenant} >ctl/tenant/create
+            echo '{{"tenant":"{tenant}","limits":{{"entries":9}}}}' >ctl/limits
+            echo {mount.node.create_key()} >ctl/key/revoke""",
+            cwd=mount.path, env={"TALLY_SOCKET": mount.node.socket})
+    assert mount.node.api.get("admin/api/list")["keys"] == []
+
+
 @pytest.mark.parametrize("holder", ["flock", "tally lock"])
 @pytest.mark.parametrize("change", ["sed -i s/a/b/ conf", "rm conf"])
 def test_a_waiter_locks_the_file_that_has_the_name_by_then(sandbox, here, holder, change):
