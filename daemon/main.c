@@ -880,6 +880,8 @@ int main(int argc, char **argv)
 	tally_mem_keep();
 	if (fd_limit_raise(&msg) || preflight_guard(&d->conf, &msg))
 		main_fail(&msg);
+	if (!check_only && data_dir_check_user(d->conf.data_dir, &msg))
+		main_fail(&msg);
 	startup_size_thread_pool(d->conf.io_threads);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	tally_log_select_fields(d->conf.log.fields);
@@ -891,6 +893,7 @@ int main(int argc, char **argv)
 	if (check_only) {
 		if (startup_check(&d->conf, &msg) == 0)
 			return 0;
+		data_dir_explain_failure(d->conf.data_dir, &msg);
 		(void)fprintf(stderr, "tallyd: %s\n", msg.text);
 		return EXIT_CANNOT;
 	}
@@ -909,8 +912,10 @@ int main(int argc, char **argv)
 		startup_wait_for_secret(d->conf.instance_secret_file);
 	d->signals = signals_start(d->loop, &d->conf, argc, argv);
 	err = main_start(d, &msg);
-	if (err)
+	if (err) {
+		data_dir_explain_failure(d->conf.data_dir, &msg);
 		main_exit(main_status(d, err), &msg);
+	}
 	tally_log(TALLY_LOG_INFO, "listening", F_STR("socket", d->conf.socket),
 	    F_STR("data_dir", d->conf.data_dir), F_U64("node_id", d->node_id),
 	    F_END);

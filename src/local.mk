@@ -166,6 +166,8 @@ libcore_a_SOURCES = \
 	src/object/xml.h \
 	src/offline/peek.c \
 	src/offline/peek.h \
+	src/offline/owner.c \
+	src/offline/owner.h \
 	src/offline/raftdir.c \
 	src/offline/raftdir.h \
 	src/offline/raftdir_mark.c \

@@ -17,6 +17,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "daemon/util/data_dir.h"
+#include "offline/owner.h"
 
 enum {
 	DATA_DIR_LOCK_MS = 2000, /* wait for a previous daemon to exit */
@@ -119,6 +120,31 @@ int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
 	if (!err)
 		err = data_dir_socket(socket, msg);
 	return err ? err : data_dir_lock(dir, out_lock_fd, msg);
+}
+
+int data_dir_check_user(const char *dir, struct tally_errmsg *msg)
+{
+	const uid_t owner = owner_of_data_dir(dir);
+
+	if (geteuid() != 0 || owner == 0)
+		return 0;
+	return tally_fail(msg, TALLY_EPERM,
+	    "%s belongs to user %u, whose daemon could not use root's files; "
+	    "run tallyd as that user, as `systemctl start tallyd` does, or "
+	    "give the directory to root with chown -R",
+	    dir, (unsigned)owner);
+}
+
+void data_dir_explain_failure(const char *dir, struct tally_errmsg *msg)
+{
+	struct tally_errmsg cause = *msg, finding;
+	struct stat st;
+
+	/* In another user's directory, the mistake is the choice of user. */
+	if (stat(dir, &st) < 0 || st.st_uid != geteuid())
+		return;
+	if (owner_check_files(dir, geteuid(), &finding))
+		(void)tally_fail(msg, 0, "%s (%s)", cause.text, finding.text);
 }
 
 /* An interrupted restore must not pass for an empty directory, nor an

@@ -127,6 +127,38 @@ test_permissions() {
 	rejects 'not a member' 'socket_group: 54321'
 }
 
+# Root runs the daemon by hand, or copies a file into its directory.
+test_files_of_root() {
+	[ "$(id -u)" -eq 0 ] || skip "needs root"
+	tallyd=$work/tallyd
+	cp "$(command -v tallyd)" "$tallyd"
+	chmod 755 "$work"
+	start_daemon "$work/node"
+	tally set k v
+	stop_daemon
+	# Root's own daemon continues on a volume of another user.
+	chown 65534 "$data"
+	start_daemon "$work/node"
+	stop_daemon
+
+	chown -R 65534 "$work/node"
+	configure "log: {output: $work/node/new.log}"
+	run 1
+	expect_err 'belongs to user 65534.*systemctl start tallyd'
+	[ -z "$(find "$work/node" -user 0)" ] || fail "root has left files"
+
+	as_user='setpriv --reuid 65534 --regid 65534 --clear-groups'
+	mkdir -m 700 "$data/lost+found"
+	for file in state/data.mdb raft/metadata1 audit; do
+		chown 0 "$data/$file"
+		remedy="$file does not belong .*chown -R 65534 $data"
+		rejects "$remedy"
+		tally doctor -D "$data" | grep "^WARN $remedy"
+		chown 65534 "$data/$file"
+	done
+	accepts
+}
+
 test_warnings_and_conflicts() {
 	accepts 'cache: {keys: 5m}' 'public_role: admin'
 	expect_err 'no effect.*cache.keys'

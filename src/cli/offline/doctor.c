@@ -18,6 +18,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
+#include "offline/owner.h"
 
 enum {
 	DOCTOR_MIN_FREE = 256 << 20,
@@ -70,9 +71,12 @@ static void doctor_modes(struct doctor *x)
 {
 	DIR *dir = opendir(x->d.path);
 	const struct dirent *e;
+	struct tally_errmsg msg;
 	struct stat st;
 	bool is_good = true;
 
+	if (owner_check_files(x->d.path, owner_of_data_dir(x->d.path), &msg))
+		doctor_report(x, DOCTOR_WARN, "%s", msg.text);
 	if (dir && fstat(dirfd(dir), &st) == 0 && st.st_mode & 077) {
 		doctor_report(x, DOCTOR_WARN,
 		    "%s is accessible to other users: chmod 700", x->d.path);
