@@ -258,6 +258,15 @@ static const char *find_mount(const char *path, char buf[MOUNTS_LINE_MAX])
 	return found ? buf : NULL;
 }
 
+/* Return true if path is a mount whose process has ended. */
+static bool is_dead_mount(const char *path)
+{
+	struct statvfs uncached;
+
+	return statvfs(path, &uncached) < 0 &&
+	       (errno == ENOTCONN || errno == ECONNABORTED);
+}
+
 static bool check_mountpoint(const char *path)
 {
 	struct statvfs uncached; /* stat(2) may be served by the kernel */
@@ -271,7 +280,7 @@ static bool check_mountpoint(const char *path)
 		    "tallyfs: %s is mounted on %s already: unmount that first "
 		    "(`umount %s`), or use another directory\n",
 		    source, path, path);
-	else if (error == ENOTCONN || error == ECONNABORTED)
+	else if (error && is_dead_mount(path))
 		(void)fprintf(stderr,
 		    "tallyfs: %s is a mount whose process has ended; remove it "
 		    "with `fusermount3 -uz %s`, then mount again\n",
@@ -477,6 +486,15 @@ static int inherit_mount(const char *path)
 	bool is_mounted = find_mount(path, buf);
 	int fd = supervisor_init(is_mounted);
 
+	/* systemd closes the stored descriptors of a service that has failed
+	 * to start, and nothing else would remove its mount. */
+	if (fd < 0 && is_mounted && supervisor_is_service() &&
+	    is_dead_mount(path)) {
+		tally_log(TALLY_LOG_WARN,
+		    "replacing a mount whose process has ended",
+		    F_STR("mountpoint", path), F_END);
+		unmount_lazily(path);
+	}
 	if (fd < 0 || supervisor_is_inherited())
 		return fd;
 	(void)close(fd);

@@ -339,12 +339,17 @@ static void supervisor_become_worker(pid_t parent)
 		(void)raise(SIGTERM);
 }
 
-bool supervisor_has_handed_over(void)
+bool supervisor_is_service(void)
 {
 	const char *most = getenv("FDSTORE"); /* systemd.exec(5) */
 
-	return state.parent && getppid() != state.parent && most &&
-	       atoi(most) >= 2;
+	return most && atoi(most) >= 2;
+}
+
+bool supervisor_has_handed_over(void)
+{
+	return state.parent && getppid() != state.parent &&
+	       supervisor_is_service();
 }
 
 bool supervisor_serve(void)

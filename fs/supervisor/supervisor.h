@@ -86,6 +86,8 @@ void supervisor_fini(void);
  * if another version wrote the records, or if its pending requests would never
  * complete. */
 bool supervisor_is_inherited(void);
+/* Whether a service manager stores the mount's descriptors across restarts. */
+bool supervisor_is_service(void);
 /* Give the device and the records to the service manager, if there is one. */
 void supervisor_store_fds(int fuse_fd);
 /* Remove them from the service manager after unmounting. */

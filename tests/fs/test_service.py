@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from tallytest import DEADLINE_S, wait_for
+from tallytest import DEADLINE_S, run, wait_for
 from tallytest.files import APPEND, assert_same, fork, get, join, put, thread_states
 from tallytest.mount import CAN_RESEND, Mount
 
@@ -109,6 +109,22 @@ def test_open_files_survive_a_restart(manager, victims):
     join(user)
     assert mount.is_mounted() and mount.stored("keys", "log") == b"12"
     manager.stop()
+
+
+def test_a_failed_service_starts_over_its_dead_mount(manager):
+    mount = manager.mount
+    put(f"{mount}/keys/log", b"1")
+    second = run("env", "FDSTORE=2", "tallyfs", "-f", mount.source, mount, status=1)
+    assert "already" in second.err
+    worker = mount.worker
+    mount.kill()
+    wait_for(lambda: thread_states(worker) <= {"Z"}, "the worker to exit")
+    for name in STORED:  # as systemd does when it gives up
+        os.close(manager.store.pop(name))
+    manager.start()
+    assert get(f"{mount}/keys/log") == b"1"
+    manager.stop()
+    assert not mount.is_mounted()
 
 
 def test_stopping_the_service_unmounts(manager):
