@@ -101,6 +101,13 @@ db tally reload
 eventually db test -s /var/log/tally/tallyd.log
 expect "$pid" main_pid tallyd
 
+step "a reload reports a mistake in the settings, and the daemon continues"
+sh_db 'echo "max_stor_bytes: 1G" >>/etc/tally/tally.yaml'
+expect_status 1 db systemctl reload tallyd
+db sed -i /^max_stor_bytes/d /etc/tally/tally.yaml
+db systemctl reload tallyd tallyd@test
+expect "$pid" main_pid tallyd
+
 step "systemd restarts a crashed daemon"
 db systemctl kill -s KILL tallyd
 eventually db tally health
