@@ -392,7 +392,9 @@ static void on_clone(const char *reason)
 {
 	tally_log(TALLY_LOG_CRITICAL, "refused by the cluster; exiting",
 	    F_STR("reason", reason), F_END);
-	_exit(EXIT_CANNOT);
+	/* contrib/systemd does not restart after this status. A clone that kept
+	 * trying would replace the original during that node's next restart. */
+	_exit(EXIT_USAGE);
 }
 
 static void on_snapshot_full(const void *data_dir)

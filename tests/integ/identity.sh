@@ -63,7 +63,9 @@ test_clone_is_refused() {
 	cp -a "$work/n3/data" "$work/x"
 	launch_listed 3
 	wait_for_three_voters
-	refuses_to_start 1 'this is a clone'
+	# If systemd restarted it, it would replace node 3 when that one restarts.
+	refuses_to_start 2 'this is a clone'
+	grep -q '^RestartPreventExitStatus=.*2' "$top_srcdir/contrib/systemd/tallyd.service.in"
 	on 1 set after clone
 	expect_status 0 on 3 get after
 }
