@@ -202,21 +202,22 @@ groups:
 
   - name: tally-resources
     rules:
+      # These two must fire before a single tenant has used up its share.
       - alert: TallyConnectionsHigh
-        expr: tally_http_connections / tally_http_connections_max > 0.75
+        expr: tally_http_connections / tally_http_connections_max > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} uses more than 75% of max_conns
+          summary: Node {{ $labels.instance }} uses more than half of max_conns
           description: tally debug connections shows the clients. max_conns can be raised with a reload.
           runbook: doc/OPERATIONS.md#tallyconnectionshigh
 
       - alert: TallyStreamsHigh
-        expr: tally_watch_streams / tally_watch_streams_max > 0.75
+        expr: tally_watch_streams / tally_watch_streams_max > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} uses more than 75% of sessions.max_connections
+          summary: Node {{ $labels.instance }} uses more than half of sessions.max_connections
           description: tally debug usage shows the subscriptions of each API key.
           runbook: doc/OPERATIONS.md#tallystreamshigh
 

@@ -261,9 +261,9 @@ tests:
   - name: TallyConnectionsHigh
     interval: 1m
     input_series:
-      - {series: 'tally_http_connections{job="tally",instance="a"}', values: 16+0x30}
+      - {series: 'tally_http_connections{job="tally",instance="a"}', values: 11+0x30}
       - {series: 'tally_http_connections_max{job="tally",instance="a"}', values: 20+0x30}
-      - {series: 'tally_http_connections{job="tally-quiet",instance="a"}', values: 15+0x30}
+      - {series: 'tally_http_connections{job="tally-quiet",instance="a"}', values: 10+0x30}
       - {series: 'tally_http_connections_max{job="tally-quiet",instance="a"}', values: 20+0x30}
     promql_expr_test:
       - expr: ALERTS{alertname="TallyConnectionsHigh",alertstate="firing"}
@@ -274,9 +274,9 @@ tests:
   - name: TallyStreamsHigh
     interval: 1m
     input_series:
-      - {series: 'tally_watch_streams{job="tally",instance="a"}', values: 16+0x30}
+      - {series: 'tally_watch_streams{job="tally",instance="a"}', values: 11+0x30}
       - {series: 'tally_watch_streams_max{job="tally",instance="a"}', values: 20+0x30}
-      - {series: 'tally_watch_streams{job="tally-quiet",instance="a"}', values: 15+0x30}
+      - {series: 'tally_watch_streams{job="tally-quiet",instance="a"}', values: 10+0x30}
       - {series: 'tally_watch_streams_max{job="tally-quiet",instance="a"}', values: 20+0x30}
     promql_expr_test:
       - expr: ALERTS{alertname="TallyStreamsHigh",alertstate="firing"}

@@ -13,7 +13,9 @@
 #include "wire/api/units.h"
 
 enum {
-	HIGH_PERCENT = 80, /* of connections, disk, store and memory */
+	HIGH_PERCENT = 80, /* of disk, store and memory */
+	/* One tenant's share of the TCP connections ends well below that. */
+	CONNECTIONS_PERCENT = 50,
 	CPU_PERCENT = 70,
 	P95_MS = 500,
 	P99_MS = 50,
@@ -49,7 +51,7 @@ void verdict_add(struct verdict *v, enum verdict_severity severity,
 
 static void check_capacity(struct verdict *v, const struct verdict_load *l)
 {
-	if (l->connections * 100 > l->max_connections * HIGH_PERCENT)
+	if (l->connections * 100 > l->max_connections * CONNECTIONS_PERCENT)
 		verdict_add(v, VERDICT_WARNING, "connections_high", l->name,
 		    "close idle clients, or raise max_conns and the limit on "
 		    "open files",

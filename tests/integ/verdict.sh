@@ -57,7 +57,7 @@ shows 1 '^backup +none$'
 # --- a threshold
 python3 -c '
 import signal, socket, sys
-held = [socket.socket(socket.AF_UNIX) for _ in range(17)]
+held = [socket.socket(socket.AF_UNIX) for _ in range(11)]
 for s in held:
     s.connect(sys.argv[1])
     s.sendall(b"GET /db/api/v1/watch HTTP/1.1\r\nHost: tally\r\n\r\n")
@@ -65,7 +65,7 @@ signal.pause()' "$work/n1/sock" &
 clients=$!
 daemon_pids="$daemon_pids $clients"
 wait_for status_has 1 '.verdict == "degraded" and any(.reasons[]; .kind == "connections_high")'
-shows 1 '^warning +connections_high on n1: 1[89] of 20 client connections'
+shows 1 '^warning +connections_high on n1: 1[1-3] of 20 client connections'
 shows 1 'Next step: close idle clients'
 logged 1 'threshold exceeded.*connections_high'
 wait_for grep -q '^STATUS=degraded, .*: connections_high on n1$' "$work/notified"
