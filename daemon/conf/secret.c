@@ -165,7 +165,9 @@ static int secret_from_file(const struct secret_opts *opts,
 		   ? tally_fail(msg, err,
 			 "the cluster secret is missing: copy DATA_DIR/secret "
 			 "from the first node and pass it with --secret-file, "
-			 "or store it as %s",
+			 "or store it as %s; for the systemd service, run "
+			 "`ssh MEMBER sudo tallyd-setup invite | "
+			 "sudo tallyd-setup join --force` instead",
 			 path)
 		   : err;
 }

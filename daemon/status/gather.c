@@ -250,8 +250,10 @@ static void gather_own_alarms(struct status *s)
 	for (enum alarm_kind kind = 0; kind < ALARM_KINDS; kind++)
 		if (alarm_get(kind, message))
 			add_alarm(s, s->self, alarm_name(kind), message);
-	/* A node reports lag only while a leader is in contact. */
-	if (!s->has_leader && !s->cluster.is_lagging && !s->is_held)
+	/* A node reports lag only while a leader is in contact. One that has
+	 * left the cluster has its own alarm, with another remedy. */
+	if (!s->has_leader && !s->cluster.is_lagging && !s->is_held &&
+	    !s->cluster.is_removed)
 		add_alarm(s, s->self, alarm_name(ALARM_NO_LEADER),
 		    "the node has no leader");
 	if (s->node.disk_full || s->apply.stalled)

@@ -59,7 +59,7 @@ test_secret() {
 	make_secret
 	rejects 'only 5 characters' "$peer" 'instance_secret: short'
 	rejects 'does not exist' "$peer" "instance_secret_file: $work/none"
-	rejects 'secret is missing' "$peer" "join: ['127.0.0.1:$port']"
+	rejects 'secret is missing.*tallyd-setup join' "$peer" "join: ['127.0.0.1:$port']"
 	rejects 'both set' "$peer" "instance_secret_file: $work/secret" \
 		"instance_secret: $(cat "$work/secret")"
 	install -m 644 "$work/secret" "$work/secret.old"
