@@ -155,6 +155,16 @@ grep '^  sudo tally key revoke' "$work/attempt" | on db1 sh -e
 refused 1 'API key' on ops tally -k old.key get app/greeting
 job_continues
 
+step "the backup key is replaced"
+head -c 32 /dev/urandom | base64 >"$work/new.key"
+for node in db1 db2 db3; do
+	cp "$work/new.key" "$work/$node/root/root"
+	between_backups documented $node change-backup-key
+	eventually is_redundant on $node tally
+done
+documented ops save-settings
+job_continues
+
 step "a fourth node touches no client"
 new_node 4
 runbook db4 join
