@@ -57,6 +57,8 @@ libbase_a_SOURCES = \
 	src/base/notify.h \
 	src/base/openssl.c \
 	src/base/openssl.h \
+	src/base/owner.c \
+	src/base/owner.h \
 	src/base/process_group.c \
 	src/base/process_group.h \
 	src/base/redact.c \
@@ -166,8 +168,6 @@ libcore_a_SOURCES = \
 	src/object/xml.h \
 	src/offline/peek.c \
 	src/offline/peek.h \
-	src/offline/owner.c \
-	src/offline/owner.h \
 	src/offline/raftdir.c \
 	src/offline/raftdir.h \
 	src/offline/raftdir_mark.c \

@@ -16,8 +16,8 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/owner.h"
 #include "daemon/util/data_dir.h"
-#include "offline/owner.h"
 
 enum {
 	DATA_DIR_LOCK_MS = 2000, /* wait for a previous daemon to exit */

@@ -18,7 +18,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
-#include "offline/owner.h"
+#include "base/owner.h"
 
 enum {
 	DOCTOR_MIN_FREE = 256 << 20,

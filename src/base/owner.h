@@ -2,8 +2,8 @@
  *
  * The user to whom the files of a data directory belong.
  */
-#ifndef TALLY_OFFLINE_OWNER_H
-#define TALLY_OFFLINE_OWNER_H
+#ifndef TALLY_BASE_OWNER_H
+#define TALLY_BASE_OWNER_H
 
 #include <sys/types.h>
 

@@ -2,7 +2,7 @@
 /* Finds the files that another user has left in a data directory. */
 #include <config.h>
 
-#include "offline/owner.h"
+#include "base/owner.h"
 
 #include <dirent.h>
 #include <fcntl.h>
