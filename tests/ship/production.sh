@@ -159,7 +159,7 @@ step "the backup key is replaced"
 head -c 32 /dev/urandom | base64 >"$work/new.key"
 for node in db1 db2 db3; do
 	cp "$work/new.key" "$work/$node/root/root"
-	between_backups documented $node change-backup-key
+	between_backups on $node sh -ec "$(doc_block change-backup-key)"
 	eventually is_redundant on $node tally
 done
 documented ops save-settings
