@@ -410,6 +410,10 @@ test_removed_node() {
 	get $f '/db/api/v1/get?key=first&consistency=local'
 	expect 503 'no longer a member'
 	expect_status 3 on $f --timeout "$refusal_timeout" set a b
+	# After a restart, it no longer remembers a leader.
+	stop_node $f
+	launch $f
+	wait_for out_of_service $f
 	expect_status 0 on $f status
 	! grep no_leader "$work/out" || fail "the status blames the other members"
 	grep -q "^status  *unavailable" "$work/out"
