@@ -18,6 +18,7 @@ enum header {
 	H_OWNER,      /* likewise */
 	H_USER,
 	H_FENCE,
+	H_JOB_FENCE,
 	H_IDEMPOTENCY_KEY,
 	H_IF_MATCH,
 	H_IF_NONE_MATCH,
@@ -52,6 +53,7 @@ static const struct {
 	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and "
 	"accompanied by an API key"},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
+    [H_JOB_FENCE] = {"Tally-Job-Fence", 0, "the number of a session"},
     [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},
     [H_IF_MATCH] = {"If-Match", OP_IF_MATCH, "one revision"},
     [H_IF_NONE_MATCH] = {"If-None-Match", OP_IF_ABSENT | OP_IF_CHANGED,
@@ -145,6 +147,8 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 		       parse_user(arena_copy(&r->arena, v), &h->user);
 	case H_FENCE:
 		return parse_fence(v, &h->fence);
+	case H_JOB_FENCE:
+		return args_parse_u64(v, 10, &h->fence.job) && h->fence.job;
 	case H_IDEMPOTENCY_KEY:
 		h->idempotency_key = arena_copy(&r->arena, v);
 		return v.len && v.len <= CMD_IDEM_MAX;

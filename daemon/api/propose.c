@@ -531,6 +531,17 @@ static void add_claim(struct request *r, struct cmd_caller *caller)
 	tally_buf_fini(&node);
 }
 
+struct cmd_fence propose_fence(const struct request *r)
+{
+	struct cmd_fence fence = r->headers.fence;
+
+	/* Act like the members that do not know Tally-Job-Fence. */
+	if (fence.job &&
+	    apply_log_format(r->host->parts.apply) < CMD_VERSION_JOB_FENCES)
+		fence.job = 0;
+	return fence;
+}
+
 struct tally_bytes propose_idempotency_key(struct request *r)
 {
 	const struct common_args *a = &r->args.common;
@@ -605,7 +616,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		propose_set_author(r, &cmd->caller);
 	if (r->op->kind == OP_WRITE) {
 		cmd->idem = propose_idempotency_key(r);
-		cmd->fence = r->headers.fence;
+		cmd->fence = propose_fence(r);
 	}
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->proposal.on_done = on_result;

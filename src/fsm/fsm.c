@@ -370,7 +370,7 @@ static int fsm_run(
 		return err;
 	if (!err)
 		err = fsm_check_api_key(c);
-	if (!err && op->fence.session)
+	if (!err)
 		err = fsm_check_fence(c, &op->fence);
 	if (!err && fsm_ttl_is_too_short(c, op))
 		err = TALLY_ECLOCK;

@@ -445,7 +445,7 @@ int fsm_check_growth(
     struct fsm_ctx *c, uint64_t bytes, uint64_t entries, struct cmd_result *r);
 /* Return TALLY_EEXIST if any entry has this inode number. */
 int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino);
-/* Return TALLY_ESESSION unless the lock that the fence names is held. */
+/* Return TALLY_ESESSION unless every lock that the fence names is held. */
 int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence);
 /* Remove the expired entries that op would otherwise see. Returns TALLY_EBUSY
  * if the budget ended before the last one. */

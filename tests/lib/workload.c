@@ -367,7 +367,7 @@ static int run_lock(struct cmd op)
 {
 	int err;
 
-	op.lock.session.id = w.session;
+	op.lock.session.id = op.fence.job = w.session;
 	op.type = CMD_LOCK;
 	err = run(op);
 	op.type = CMD_UNLOCK;

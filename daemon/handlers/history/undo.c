@@ -288,7 +288,8 @@ static int check_all_tenants(struct request *r)
 		return request_fail(r, TALLY_EPERM,
 		    "only an administrator of the cluster may revert in all "
 		    "tenants");
-	if (r->headers.tenant.p || r->headers.fence.session)
+	if (r->headers.tenant.p || r->headers.fence.session ||
+	    propose_fence(r).job)
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"all_tenants\" conflicts with the selection of "
 		    "a tenant, and with a fence");
@@ -320,7 +321,7 @@ int handle_revert(struct request *r, const struct revert_args *a)
 	u->since = a->has_since ? a->since : NULL;
 	u->until = a->has_until ? a->until : NULL;
 	u->cmd.undo.key_revision = r->client.key_revision;
-	u->cmd.fence = r->headers.fence;
+	u->cmd.fence = propose_fence(r);
 	u->cmd.undo.author = tally_bytes_str(a->has_author ? a->author : "");
 	if (a->force)
 		u->cmd.undo.policy = UNDO_FORCE;

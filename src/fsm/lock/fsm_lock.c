@@ -536,18 +536,28 @@ static bool fence_may_be_of_any_tenant(struct fsm_ctx *c)
 	return c->space == TALLY_SPACE_AUTH;
 }
 
-int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
+static int fence_check_session(struct fsm_ctx *c, uint64_t session)
 {
 	struct lock_session s;
-	const int err = query_session(c->txn, fence->session, &s);
+	const int err = query_session(c->txn, session, &s);
 
 	if (err)
 		return err;
 	if (s.tenant != c->tenant.id && !fence_may_be_of_any_tenant(c))
 		return TALLY_ESESSION;
-	if (s.is_revoked)
-		return TALLY_ESESSION;
-	return fence->ino ? lock_check_grant(c, fence) : 0;
+	return s.is_revoked ? TALLY_ESESSION : 0;
+}
+
+int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
+{
+	int err = fence->job ? fence_check_session(c, fence->job) : 0;
+
+	if (err || !fence->session)
+		return err;
+	err = fence_check_session(c, fence->session);
+	if (!err && fence->ino)
+		err = lock_check_grant(c, fence);
+	return err;
 }
 
 /* --- log format 12, in which a lock by name ends with its name */

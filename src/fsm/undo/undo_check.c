@@ -502,7 +502,8 @@ static int on_lock(
     enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
 {
 	const struct cmd_fence *fence = arg;
-	const bool is_own = e->partner && e->session == fence->session;
+	const bool is_own = e->partner && (e->session == fence->session ||
+					      e->session == fence->job);
 
 	(void)kind;
 	(void)ino;

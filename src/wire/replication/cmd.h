@@ -32,6 +32,8 @@ enum {
 	CMD_VERSION_CHUNK_DIFFERENCES = 13,
 	/* Restores and other administration accept a fence of any tenant. */
 	CMD_VERSION_ADMIN_FENCES = 13,
+	/* A fence can name the session of a job too. */
+	CMD_VERSION_JOB_FENCES = 13,
 	CMD_VERSION_NEWEST = CMD_VERSION_NAME_LOCKS, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
@@ -150,11 +152,12 @@ struct cmd_caller {
 /* Return true if gid is the primary or a supplementary group of caller. */
 bool cmd_caller_in_group(const struct cmd_caller *caller, uint32_t gid);
 
-/* A lock that must still be held when the command is applied. */
+/* The locks that must still be held when the command is applied. */
 struct cmd_fence {
-	uint64_t session; /* 0 = the command is not fenced */
+	uint64_t session; /* 0 = none */
 	uint64_t ino;     /* the locked file; 0 = check the session only */
 	uint64_t number;  /* fencing number of the grant; 0 = any grant */
+	uint64_t job;     /* a further session that must be alive; 0 = none */
 };
 
 /* A command. After decoding, its byte strings point into the encoded input.

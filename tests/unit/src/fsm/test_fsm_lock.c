@@ -215,10 +215,31 @@ static int fenced_set(struct cmd_fence by, const char *value)
 	return tfsm_run(&f, &op);
 }
 
+START_TEST(fenced_write_needs_both_sessions)
+{
+	enum { NONE, ALIVE, ENDED, STATES };
+	const uint64_t ids[STATES] = {0, session(), session()};
+
+	ck_assert_int_eq(end(CMD_SESSION_EXPIRE, ids[ENDED]), 0);
+	for (int i = 0; i < STATES * STATES; i++) {
+		const int own = i / STATES, job = i % STATES;
+		const int expected =
+		    own == ENDED || job == ENDED ? TALLY_ESESSION : 0;
+		const char value[] = {(char)('a' + i), '\0'};
+		struct cmd_fence by = {.session = ids[own], .job = ids[job]};
+
+		ck_assert_int_eq(fenced_set(by, value), expected);
+		by.job = 0; /* a retry through a node that omits it */
+		ck_assert_int_eq(fenced_set(by, value), expected);
+	}
+}
+END_TEST
+
 START_TEST(fenced_write_needs_its_lock)
 {
 	uint64_t a = session(), b = session();
-	struct cmd_fence grant = {a, ino, 0}, any = grant, alive = {a, 0, 0};
+	struct cmd_fence grant = {.session = a, .ino = ino}, any = grant;
+	struct cmd_fence alive = {.session = a};
 
 	ck_assert_int_eq(do_flock(a, 1, 0, 0), 0);
 	grant.number = fence();
@@ -1093,6 +1114,7 @@ int main(void)
 	const TTest *const tests[] = {
 	    exclusive_lock_has_one_holder,
 	    shared_lock_has_many_holders,
+	    fenced_write_needs_both_sessions,
 	    fenced_write_needs_its_lock,
 	    a_fencing_number_is_greater_than_all_before,
 	    a_fencing_number_is_not_used_twice,

@@ -241,7 +241,7 @@ static struct cmd full(enum cmd_type type)
 	c.caller = (struct cmd_caller){CMD_CALLER_ALL, 1, 2,
 	    tally_bytes("\1\0\0", 4), S("a/"), S("key id"), S("alias id"), 3,
 	    S("confined"), 4, S("name"), S("node")};
-	c.fence = (struct cmd_fence){5, 6, 7};
+	c.fence = (struct cmd_fence){5, 6, 7, 8};
 	if (cmd_has(type, CMD_T_PATH)) {
 		c.flags = CMD_F_ALL;
 		c.at = 0x1112131415161718;
@@ -425,14 +425,17 @@ START_TEST(newer_types_and_flags_are_refused)
 }
 END_TEST
 
-/* Encode an entry with the first count types of command. */
-static void encode_first(uint32_t count)
+/* Encode an entry with the first count types of command, and the fields that
+ * they have in this log format. */
+static void encode_first(uint32_t count, uint32_t format)
 {
 	cmd_entry_begin(
 	    &b, 0x0102030405060708, 0x1112131415161718, 1795260720123456789);
 	for (size_t i = 0; i < count; i++) {
-		const struct cmd c = full(types[i]);
+		struct cmd c = full(types[i]);
 
+		if (format < CMD_VERSION_JOB_FENCES)
+			c.fence.job = 0;
 		cmd_encode(&c, &b);
 	}
 	cmd_entry_end(&b, count);
@@ -440,7 +443,7 @@ static void encode_first(uint32_t count)
 
 static void encode_samples(void)
 {
-	encode_first(TYPES);
+	encode_first(TYPES, CMD_VERSION_NEWEST);
 }
 
 START_TEST(a_log_entry_is_as_documented)
@@ -448,13 +451,17 @@ START_TEST(a_log_entry_is_as_documented)
 	struct cmd_entry e;
 	struct cmd d;
 
-	encode_first(45); /* the commands of format 11 */
+	encode_first(45, CMD_VERSION);
 	run_golden("log-11.bin", b.p, b.len);
 	tally_buf_reset(&b);
-	encode_samples();
+	encode_first(TYPES, CMD_VERSION_LOCK_LOSS);
 	cmd_entry_set_version(&b, CMD_VERSION_LOCK_LOSS);
 	ck_assert_uint_eq(b.len % 8, 0);
 	run_golden("log-12.bin", b.p, b.len);
+	tally_buf_reset(&b);
+	encode_samples();
+	cmd_entry_set_version(&b, CMD_VERSION_JOB_FENCES);
+	run_golden("log-13.bin", b.p, b.len);
 	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
 	ck_assert_uint_eq(e.origin, 0x0102030405060708);
 	ck_assert_uint_eq(e.seq, 0x1112131415161718);
