@@ -52,6 +52,7 @@ libfs_a_SOURCES = \
 	fs/fuse/ops_allocate.c \
 	fs/fuse/ops.h \
 	fs/fuse/ops_file.c \
+	fs/fuse/ops_job.c \
 	fs/fuse/ops_lock.c \
 	fs/fuse/ops_name.c \
 	fs/fuse/ops_noopen.c \
@@ -68,6 +69,8 @@ libfs_a_SOURCES = \
 	fs/kv/value.h \
 	fs/lock/held.c \
 	fs/lock/held.h \
+	fs/lock/job.c \
+	fs/lock/job.h \
 	fs/lock/lock.c \
 	fs/lock/lock.h \
 	fs/lock/lock_priv.h \
@@ -75,6 +78,7 @@ libfs_a_SOURCES = \
 	fs/lock/session.c \
 	fs/options.c \
 	fs/options.h \
+	fs/rpc/identity.c \
 	fs/rpc/outage_log.c \
 	fs/rpc/outage_log.h \
 	fs/rpc/remote.c \

@@ -82,6 +82,7 @@ static int fs_init(
 	    .gid = getegid(),
 	    .began_ns = tally_clock_real_ns(),
 	    .no_open = opts->no_open,
+	    .is_read_only = opts->read_only,
 	    .maps_shared = opts->shared_mmap || opts->read_only,
 	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
 	    .invalidate = ops_invalidate,

@@ -61,10 +61,11 @@ struct fs {
 	uint32_t uid; /* owner of virtual files */
 	uint32_t gid;
 	tally_nsec began_ns;
-	bool has_tenant;         /* a tenant other than the default */
-	bool no_open;            /* -o noopen */
-	bool maps_shared;        /* MAP_SHARED is allowed on direct_io files */
-	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
+	bool has_tenant;  /* a tenant other than the default */
+	bool no_open;     /* -o noopen */
+	bool maps_shared; /* MAP_SHARED is allowed on direct_io files */
+	bool is_read_only;
+	_Atomic uint64_t grants;           /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
 	_Atomic tally_msec unlimited_ms;   /* when blobs last had no quota */
 	_Atomic bool is_writer;     /* its own role is known to allow writes */

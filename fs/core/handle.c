@@ -66,6 +66,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	h = handle_new(fs, n, r);
 	h->flags = flags;
 	h->session = flags & O_TRUNC ? c->fence.session : 0;
+	h->job = flags & O_TRUNC ? c->fence.job : 0;
 	h->has_private_record = is_private;
 	err = n->ops->open ? n->ops->open(fs, c, h) : TALLY_EPERM;
 	if (err) {

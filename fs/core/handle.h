@@ -28,6 +28,7 @@ struct handle {
 	uint32_t gid;
 	char *groups;     /* only if ops->acts_as_opener */
 	uint64_t session; /* the lock session that covered O_TRUNC, or 0 */
+	uint64_t job;     /* likewise, that of a job */
 	bool uses_pages;  /* the kernel reads through its page cache */
 	bool keeps_pages; /* and the pages that it has are valid */
 	bool is_stream;   /* not seekable */
@@ -43,6 +44,7 @@ struct handle {
 	atomic_bool is_published;
 	/* The lock session that covered a buffered, unterminated line, or 0. */
 	_Atomic uint64_t line_session;
+	_Atomic uint64_t line_job; /* likewise, that of a job */
 
 	/* The revision of the first write after O_TRUNC, or 0. Protected by the
 	 * inode's I/O lock. */

@@ -106,7 +106,8 @@ struct inode_deferred {
 	uint32_t uid; /* of the last writer */
 	uint32_t gid;
 	uint32_t opener;  /* of that writer's descriptor */
-	uint64_t session; /* fence */
+	uint64_t session; /* as in struct caller_fence */
+	uint64_t job;
 };
 
 /* Owned by kv/entry.c and protected by inode.lock. */

@@ -84,13 +84,19 @@ bool writeback_is_foreign(const struct caller *c, const struct inode *n)
 	return d->since_ms && d->uid != c->uid && d->opener != c->opener;
 }
 
+static bool is_other_session(uint64_t a, uint64_t b)
+{
+	return a && b && a != b;
+}
+
 int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct writeback *w = fs->writeback;
 	struct inode_deferred *d = &n->deferred;
 	int err = 0;
 
-	if (d->session && c->fence.session && d->session != c->fence.session)
+	if (is_other_session(d->session, c->fence.session) ||
+	    is_other_session(d->job, c->fence.job))
 		err = writeback_commit(fs, c, n);
 	if (err)
 		return err;
@@ -109,6 +115,8 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 	d->opener = c->opener;
 	if (c->fence.session)
 		d->session = c->fence.session;
+	if (c->fence.job)
+		d->job = c->fence.job;
 	(void)pthread_mutex_unlock(&w->lock);
 	return 0;
 }
@@ -124,6 +132,7 @@ void writeback_remove(struct fs *fs, struct inode *n)
 	list_del(&n->deferred.link);
 	n->deferred.since_ms = 0;
 	n->deferred.session = 0;
+	n->deferred.job = 0;
 	w->count--;
 	(void)pthread_mutex_unlock(&w->lock);
 	inode_put(fs->inodes, n);
@@ -164,7 +173,8 @@ int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (!d->since_ms)
 		return n->ops->commit ? n->ops->commit(fs, c, n) : 0;
-	writer.fence = (struct caller_fence){.session = d->session};
+	writer.fence =
+	    (struct caller_fence){.session = d->session, .job = d->job};
 	err = caller_end_deferred(c, &writer, n->ops->commit(fs, &writer, n));
 	if (err && err != TALLY_EINTR)
 		writeback_report(fs, &writer, n, err);
@@ -184,10 +194,32 @@ int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-/* Return a NULL-terminated array of references to the inodes that are due by
- * due_ms and, with only_fenced, were changed under a lock. */
+typedef bool select_fn(const struct inode_deferred *d, const void *arg);
+
+static bool is_due(const struct inode_deferred *d, const void *due_ms)
+{
+	return d->due_ms <= *(const tally_msec *)due_ms;
+}
+
+static bool is_under_lock(const struct inode_deferred *d, const void *arg)
+{
+	(void)arg;
+	return d->session != 0;
+}
+
+static bool is_of_own_job(const struct inode_deferred *d, const void *caller)
+{
+	const struct caller *c = caller;
+
+	if (d->job != c->fence.job)
+		return false;
+	/* Any user can name a session, but must not publish half of a file. */
+	return c->uid == 0 || c->uid == d->uid || c->uid == d->opener;
+}
+
+/* Return a NULL-terminated array of references to the selected inodes. */
 static struct inode **collect(
-    struct writeback *w, tally_msec due_ms, bool only_fenced)
+    struct writeback *w, select_fn *is_selected, const void *arg)
 {
 	struct inode **all;
 	size_t count = 0;
@@ -198,8 +230,7 @@ static struct inode **collect(
 	{
 		struct inode *n = list_of(p, struct inode, deferred.link);
 
-		if (n->deferred.due_ms <= due_ms &&
-		    (n->deferred.session || !only_fenced))
+		if (is_selected(&n->deferred, arg))
 			all[count++] = inode_ref(w->fs->inodes, n);
 	}
 	(void)pthread_mutex_unlock(&w->lock);
@@ -226,10 +257,11 @@ static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n)
+static int sync_selected(
+    struct fs *fs, struct caller *c, select_fn *is_selected)
 {
-	struct inode **all = collect(fs->writeback, INT64_MAX, true);
-	int first = commit_or_discard(fs, c, n);
+	struct inode **all = collect(fs->writeback, is_selected, c);
+	int first = 0;
 
 	for (struct inode **p = all; *p; p++) {
 		int err = commit_or_discard(fs, c, *p);
@@ -241,9 +273,22 @@ int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n)
 	return first;
 }
 
+int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const int first = commit_or_discard(fs, c, n);
+	const int err = sync_selected(fs, c, is_under_lock);
+
+	return first ? first : err;
+}
+
+int writeback_sync_job(struct fs *fs, struct caller *c)
+{
+	return sync_selected(fs, c, is_of_own_job);
+}
+
 static void commit_due(struct writeback *w, tally_msec due_ms)
 {
-	struct inode **all = collect(w, due_ms, false);
+	struct inode **all = collect(w, is_due, &due_ms);
 
 	for (struct inode **p = all; *p; p++) {
 		struct caller timer = {.is_job = true};

@@ -61,6 +61,9 @@ int writeback_sync(
  * overwrite those of the next holder. Returns the first error. */
 int writeback_sync_locked(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* The same for the changes that were made under the job c->fence.job: all of
+ * them if c is root, and otherwise those of c's user. */
+int writeback_sync_job(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
 
 /* Log and count a failure that no system call can return, and record it in
  * ctl/last_error. */

@@ -17,6 +17,7 @@
 #include "fs/kv/directory.h"
 #include "fs/kv/entry.h"
 #include "fs/kv/value.h"
+#include "fs/lock/job.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/dropper.h"
@@ -303,28 +304,35 @@ int ops_fence(struct ops_call *o, const struct handle *h)
 {
 	int err = locks_fence(o->fs->locks, &o->c, h);
 
+	if (err)
+		return err;
+	ops_job_fence(o);
 	/* The lock may have been closed since it covered the start of a line.
 	 */
-	if (!err && h && h->line_session)
+	if (h && h->line_session)
 		locks_fence_earlier(o->fs->locks, &o->c, h->line_session);
-	return err;
+	if (h)
+		jobs_fence_earlier(o->fs->locks, &o->c, h->line_job);
+	return 0;
 }
 
 void ops_fence_close(struct ops_call *o, const struct handle *h)
 {
-	uint64_t opened_under;
+	bool truncates;
 
 	if (!ops_fence(o, h)) {
-		/* The lock may have been closed since it covered the open. */
 		inode_lock(h->inode);
-		opened_under = h->truncation == TRUNC_PENDING ? h->session : 0;
+		truncates = h->truncation == TRUNC_PENDING;
 		inode_unlock(h->inode);
-		locks_fence_earlier(o->fs->locks, &o->c, opened_under);
+		if (!truncates)
+			return;
+		/* The lock may have been closed since it covered the open. */
+		locks_fence_earlier(o->fs->locks, &o->c, h->session);
+		jobs_fence_earlier(o->fs->locks, &o->c, h->job);
 		return;
 	}
-	/* No session has this number, so the daemon refuses any write. */
-	o->c.fence =
-	    (struct caller_fence){.session = INT64_MAX, .is_deferred = true};
+	o->c.fence = (struct caller_fence){
+	    .session = CALLER_LOST_SESSION, .is_deferred = true};
 	o->c.msg.text[0] = '\0';
 }
 

@@ -503,6 +503,8 @@ static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 
 static int query_xattr(struct ops_call *o, fuse_ino_t id, struct xattr_query *q)
 {
+	if (q->name && ops_job_is_query(q->name))
+		return ops_job_query(o, q->name, &q->value);
 	if (q->name && strcmp(q->name, TALLY_MOUNT_BARRIER) == 0)
 		return barrier_sync(o->fs, &o->c);
 	if (q->name && strcmp(q->name, TALLY_MOUNT_CLUSTER) == 0) {

@@ -69,6 +69,14 @@ int ops_fence(struct ops_call *o, const struct handle *h) TALLY_MUST_CHECK;
  * under a lost lock. */
 void ops_fence_close(struct ops_call *o, const struct handle *h);
 
+/* Add the caller's job of `tally lock`, if it has one, to the fence. */
+void ops_job_fence(struct ops_call *o);
+/* Whether an attribute is TALLY_MOUNT_JOB_BEGIN or TALLY_MOUNT_JOB_END. */
+bool ops_job_is_query(const char *name);
+/* Serve such an attribute, and append its value to out. */
+int ops_job_query(struct ops_call *o, const char *name,
+    struct tally_buf *out) TALLY_MUST_CHECK;
+
 /* --- requests that may have come through an outdated name; see ops_path.c */
 
 enum ops_access {

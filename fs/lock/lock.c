@@ -150,7 +150,8 @@ void locks_fence_earlier(struct locks *l, struct caller *c, uint64_t session)
 	(void)pthread_mutex_lock(&l->mutex);
 	if (session && session != c->fence.session &&
 	    (session == l->session || session == l->lost_session))
-		c->fence = (struct caller_fence){.session = session};
+		c->fence = (struct caller_fence){
+		    .session = session, .job = c->fence.job};
 	if (session)
 		c->fence.is_deferred = true;
 	(void)pthread_mutex_unlock(&l->mutex);

@@ -77,6 +77,7 @@ struct locks {
 	struct list held;
 	struct list waits;
 	struct list undos;
+	struct list jobs; /* owned by job.c */
 };
 
 /* The following functions are called with the mutex held. Those that contact
@@ -85,6 +86,9 @@ struct locks {
 /* Like remote_await_retry(). The requests of a lock are never patient
  * themselves, because a saved grant may have expired when it is received. */
 bool locks_await_retry(struct locks *l, const struct caller *c, int err);
+
+/* Free l->jobs. */
+void jobs_fini(struct locks *l);
 
 /* As locks_refresh_key(), with the mutex held. */
 void session_refresh_key(struct locks *l);

@@ -738,6 +738,7 @@ struct locks *locks_new(struct remote *r, unsigned lease_s, const char *name)
 	list_init(&l->held);
 	list_init(&l->waits);
 	list_init(&l->undos);
+	list_init(&l->jobs);
 	return l;
 }
 
@@ -785,6 +786,7 @@ void locks_free(struct locks *l)
 		free(held_of(p));
 	while ((p = list_pop(&l->undos)))
 		free(list_of(p, struct lock_undo, link));
+	jobs_fini(l);
 	(void)pthread_cond_destroy(&l->changed);
 	(void)pthread_mutex_destroy(&l->mutex);
 	free(l->name);

@@ -371,31 +371,6 @@ static void make_id(struct remote *r, struct caller *c,
 			call->body.len, tally_bytes_str(call->target)));
 }
 
-/* Return the value of X-Tally-Caller, or NULL. The caller frees it. */
-static char *format_caller(const struct caller *c, bool is_read)
-{
-	bool has_groups = c->groups && *c->groups;
-
-	if (c->identity == CALLER_MOUNT ||
-	    (c->identity == CALLER_CHECKED && is_read))
-		return NULL;
-	return tally_format("%" PRIu32 ":%" PRIu32 "%s%s", c->uid, c->gid,
-	    has_groups ? ":" : "", has_groups ? c->groups : "");
-}
-
-enum { READER_MAX = 32 };
-
-/* Return the header that names the user of a read which is made with the
- * mount's own rights, or NULL. */
-static const char *format_reader(const struct caller *c, char buf[READER_MAX])
-{
-	if (c->identity != CALLER_CHECKED || c->uid == getuid())
-		return NULL;
-	(void)snprintf(
-	    buf, READER_MAX, "X-Tally-Reader: %" PRIu32 "\r\n", c->uid);
-	return buf;
-}
-
 /* Every response counts, because the key file may be replaced at any time. */
 static void record_key_owner(struct remote *r, const char *text)
 {
@@ -455,24 +430,22 @@ static int run_once(struct remote *r, struct caller *c,
 	    .is_open_ended = call->deadline_ms == REMOTE_LONG_MS,
 	    .began_ms = tally_clock_mono_ms()};
 	struct tally_request rq = *call;
-	char fence[48], reader[READER_MAX], *user;
+	char fence[REMOTE_FENCE_MAX], reader[REMOTE_READER_MAX], *user;
 	int err;
 
 	/* Leave some workers for interrupts and for requests that are local. */
 	if (!c->is_job && r->slow >= r->slow_max)
 		return tally_fail(&c->msg, translate(TALLY_ECONN, rq.is_read),
 		    "too many requests are waiting for the daemon");
-	if (!rq.is_read && c->fence.session) {
-		(void)snprintf(fence, sizeof(fence),
-		    c->fence.ino ? "%" PRIu64 ":%" PRIu64 : "%" PRIu64,
-		    c->fence.session, c->fence.ino);
-		rq.fence = fence;
+	if (!rq.is_read) {
+		rq.fence = remote_format_fence(c, fence);
+		rq.job_fence = c->fence.job;
 	}
-	rq.caller = user = format_caller(c, rq.is_read);
+	rq.caller = user = remote_format_caller(c, rq.is_read);
 	if (user && c->identity == CALLER_CHECKED)
 		rq.headers = "X-Tally-Modes: checked\r\n";
 	else if (!user)
-		rq.headers = format_reader(c, reader);
+		rq.headers = remote_format_reader(c, reader);
 	rq.deadline_ms = choose_deadline(&attempt, rq.deadline_ms);
 	rq.interrupted = on_is_interrupted;
 	rq.arg = &attempt;
@@ -803,7 +776,7 @@ static int on_stream_part(struct tally_bytes part, void *arg)
 static int run_stream(struct stream *s, struct caller *c, const char *target,
     const unsigned *quiet_ms, bool raw)
 {
-	char reader[READER_MAX], *user = format_caller(c, true);
+	char reader[REMOTE_READER_MAX], *user = remote_format_caller(c, true);
 	struct tally_request call = {.method = "GET",
 	    .target = target,
 	    .is_read = true,
@@ -811,7 +784,7 @@ static int run_stream(struct stream *s, struct caller *c, const char *target,
 	    .caller = user,
 	    .deadline_ms = *quiet_ms,
 	    .quiet_ms = quiet_ms,
-	    .headers = format_reader(c, reader),
+	    .headers = remote_format_reader(c, reader),
 	    .interrupted = c->interrupted,
 	    .arg = c->arg};
 	int err;
@@ -1096,6 +1069,14 @@ void remote_cluster_id(struct remote *r, struct tally_buf *out)
 
 	tally_cluster_id(r->t, id);
 	tally_buf_str(out, id);
+}
+
+bool remote_is_tenant(struct remote *r, const char *name)
+{
+	char own[TALLY_TENANT_MAX + 1];
+
+	tally_tenant_name(r->t, own, sizeof(own));
+	return strcmp(own, name) == 0;
 }
 
 uint64_t remote_rollbacks(struct remote *r)

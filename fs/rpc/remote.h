@@ -159,6 +159,8 @@ uint64_t remote_seen_revision(struct remote *r);
 uint64_t remote_rollbacks(struct remote *r);
 /* See tally_refresh_key(). */
 void remote_refresh_key(struct remote *r);
+/* Whether name is the result of tally_tenant_name(). */
+bool remote_is_tenant(struct remote *r, const char *name);
 /* Append the result of tally_cluster_id() to out. */
 void remote_cluster_id(struct remote *r, struct tally_buf *out);
 /* The bytes of content that a commit may carry; 0 for a node of 0.11.0. */

@@ -11,6 +11,20 @@
 
 void remote_answer_init(struct tally_response *a);
 
+/* Return the value of X-Tally-Caller, or NULL. The caller frees it. */
+char *remote_format_caller(const struct caller *c, bool is_read);
+
+enum { REMOTE_READER_MAX = 32, REMOTE_FENCE_MAX = 48 };
+
+/* Return the value of X-Tally-Fence for a write, or NULL. */
+const char *remote_format_fence(
+    const struct caller *c, char buf[REMOTE_FENCE_MAX]);
+
+/* Return the header that names the user of a read which is made with the
+ * mount's own rights, or NULL. */
+const char *remote_format_reader(
+    const struct caller *c, char buf[REMOTE_READER_MAX]);
+
 /* Send a request for c under the rules of remote.h, adding the deadline, the
  * caller, the fence and an idempotency key as needed. */
 int remote_run(struct remote *r, struct caller *c, struct tally_request *call,

@@ -24,10 +24,14 @@ struct caller_seen {
 	int64_t asked_ms;
 };
 
-/* The lock under which a change is made; see X-Tally-Fence in doc/API.md. */
+/* No session has this number, so the daemon refuses a write with it. */
+#define CALLER_LOST_SESSION ((uint64_t)INT64_MAX)
+
+/* The locks under which a change is made; see X-Tally-Fence in doc/API.md. */
 struct caller_fence {
-	uint64_t session; /* 0 = not fenced */
+	uint64_t session; /* the mount's, or 0 */
 	uint64_t ino;     /* 0 = only the session is checked */
+	uint64_t job;     /* the session of `tally lock` (lock/job.c), or 0 */
 	bool is_deferred; /* the call that requested it has returned */
 };
 

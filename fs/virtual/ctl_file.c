@@ -37,6 +37,7 @@ static int file_write(
 	f->writer = w->owner;
 	h->record->unstored = ctl_is_midway(f->session);
 	h->line_session = h->record->unstored ? c->fence.session : 0;
+	h->line_job = h->record->unstored ? c->fence.job : 0;
 	return err;
 }
 

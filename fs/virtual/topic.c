@@ -384,6 +384,7 @@ static int topic_write(
 	f->writer = w->owner;
 	h->record->unstored = line_began(&f->line);
 	h->line_session = h->record->unstored ? c->fence.session : 0;
+	h->line_job = h->record->unstored ? c->fence.job : 0;
 	(void)pthread_mutex_unlock(&f->lock);
 	tally_buf_fini(&before);
 	return err;
@@ -402,6 +403,7 @@ static int end_line(
 		err = publish_lines(fs, c, h, tally_bytes_str("\n"));
 		h->record->unstored = false;
 		h->line_session = 0;
+		h->line_job = 0;
 	}
 	(void)pthread_mutex_unlock(&f->lock);
 	return err;

@@ -55,6 +55,13 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
  * or empty before the first connection. The second passes the barrier. */
 #define TALLY_MOUNT_CLUSTER "system.tally.cluster"
 #define TALLY_MOUNT_BARRIER "system.tally.barrier"
+/* These are followed by the SESSION.TENANT of a lock. The first fences the
+ * reader's process group. The second ends that, and stores what the group has
+ * left in buffers. The value is empty, or TALLY_MOUNT_JOB_UNFENCED if the mount
+ * cannot see the group, or has forgotten it, respectively. */
+#define TALLY_MOUNT_JOB_BEGIN "system.tally.begin."
+#define TALLY_MOUNT_JOB_END "system.tally.end."
+#define TALLY_MOUNT_JOB_UNFENCED "unfenced"
 
 #define TALLY_FILE_LINK_REFUSAL                                                \
 	"%s is a symbolic link that another user could have put there; "       \

@@ -47,16 +47,24 @@ static _Noreturn void guard_main(int fd, unsigned kill_ms)
 	_exit(0);
 }
 
-static _Noreturn void command_main(
-    char **argv, const sigset_t *blocked, int guard_fd, pid_t parent)
+static void become_leader(const sigset_t *blocked, int guard_fd, pid_t parent)
 {
 	const pid_t id = getpid();
 
+	/* The parent's handlers would consume a signal for the command. */
+	for (int sig = 1; sig < NSIG; sig++)
+		if (sigismember(blocked, sig) == 1 &&
+		    signal(sig, SIG_DFL) == SIG_IGN)
+			(void)signal(sig, SIG_IGN);
 	(void)sigprocmask(SIG_UNBLOCK, blocked, NULL);
 	(void)prctl(PR_SET_PDEATHSIG, SIGTERM); /* if the guard is killed too */
 	if (setpgid(0, 0) || getppid() != parent ||
 	    write(guard_fd, &id, sizeof(id)) != sizeof(id))
 		_exit(PROCESS_GROUP_NO_EXEC);
+}
+
+static _Noreturn void execute(char **argv)
+{
 	(void)execvp(argv[0], argv);
 	(void)fprintf(stderr, "tally: %s: %s\n", argv[0], strerror(errno));
 	_exit(PROCESS_GROUP_NO_EXEC);
@@ -70,7 +78,8 @@ static void dismiss_guard(struct process_group *g)
 }
 
 int process_group_start(struct process_group *g, char **argv,
-    const sigset_t *blocked, unsigned kill_ms)
+    const sigset_t *blocked, unsigned kill_ms, void (*prepare)(void *arg),
+    void *arg)
 {
 	const pid_t parent = getpid();
 	int fds[2], error;
@@ -85,8 +94,14 @@ int process_group_start(struct process_group *g, char **argv,
 		guard_main(fds[0], kill_ms);
 	}
 	g->id = g->guard < 0 ? -1 : fork();
-	if (g->id == 0)
-		command_main(argv, blocked, fds[1], parent);
+	if (g->id == 0) {
+		become_leader(blocked, fds[1], parent);
+		/* The guard waits for the end of the pipe. */
+		(void)close(fds[1]);
+		if (prepare)
+			prepare(arg);
+		execute(argv);
+	}
 	error = errno;
 	(void)close(fds[0]);
 	if (g->id < 0) {
@@ -263,7 +278,7 @@ int process_group_run(const char *command, tally_msec limit_ms,
 	(void)sigemptyset(&child);
 	(void)sigaddset(&child, SIGCHLD);
 	(void)sigprocmask(SIG_BLOCK, &child, &old);
-	sys = process_group_start(&g, argv, &child, RUN_KILL_MS);
+	sys = process_group_start(&g, argv, &child, RUN_KILL_MS, NULL, NULL);
 	if (!sys)
 		err = supervise(
 		    &g, &child, limit_ms, may_start_daemon, interrupted, arg);

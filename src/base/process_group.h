@@ -24,9 +24,12 @@ struct process_group {
 };
 
 /* Run argv with the signals in "blocked" unblocked. If this process dies, the
- * group receives SIGTERM, and SIGKILL after kill_ms. Returns 0 or an errno. */
+ * group receives SIGTERM, and SIGKILL after kill_ms. Unless prepare is NULL,
+ * the group's leader calls it with arg before it executes argv. Returns 0 or an
+ * errno. */
 int process_group_start(struct process_group *g, char **argv,
-    const sigset_t *blocked, unsigned kill_ms);
+    const sigset_t *blocked, unsigned kill_ms, void (*prepare)(void *arg),
+    void *arg);
 /* Send a signal to every process, including those that are stopped. */
 void process_group_signal(const struct process_group *g, int sig);
 /* Send SIGKILL to every descendant of this process, including those that have

@@ -209,6 +209,9 @@ static int client_put_head(struct client_run *r)
 	if (r->key && call->caller)
 		tally_buf_printf(
 		    b, "Tally-Key-Holder: %u\r\n", (unsigned)geteuid());
+	if (call->job_fence)
+		tally_buf_printf(
+		    b, "Tally-Job-Fence: %" PRIu64 "\r\n", call->job_fence);
 	if (call->headers)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)

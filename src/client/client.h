@@ -89,6 +89,9 @@ uint64_t tally_rollbacks(const struct tally *t);
  * API key, so call this before taking the first: a key that has been replaced
  * is about to be revoked. */
 void tally_refresh_key(struct tally *t);
+/* Copy the name of the client's tenant to the size bytes at out. That of an API
+ * key is known only after the first response. */
+void tally_tenant_name(const struct tally *t, char *out, size_t size);
 /* Get the ID of the client's cluster, or "" before its first response. */
 void tally_cluster_id(const struct tally *t, char out[TALLY_CLUSTER_ID_MAX]);
 
@@ -116,6 +119,7 @@ struct tally_request {
 	/* "SESSION[:INO[:NUMBER]]", or NULL. The write is refused unless that
 	 * lock is still held when the write is applied. */
 	const char *fence;
+	uint64_t job_fence; /* the session for Tally-Job-Fence, or 0 */
 	/* "UID:GID[:GROUP,...]", or NULL. The request is limited to the rights
 	 * of this local user. */
 	const char *caller;

@@ -32,6 +32,18 @@ void tally_cluster_id(const struct tally *t, char out[TALLY_CLUSTER_ID_MAX])
 	tally_shared_unlock();
 }
 
+void tally_tenant_name(const struct tally *t, char *out, size_t size)
+{
+	const char *name = t->tenant;
+
+	tally_shared_lock();
+	/* Requests never name the default, so the API key decides. */
+	if (strcmp(name, "default") == 0 && *t->key_tenant)
+		name = t->key_tenant;
+	(void)snprintf(out, size, "%s", name);
+	tally_shared_unlock();
+}
+
 /* Return the highest revision that the process s->instance has reported. */
 static uint64_t source_revision(
     const struct tally *t, const struct tally_source *s)

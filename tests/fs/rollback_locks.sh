@@ -47,6 +47,27 @@ test_mount_releases_what_returns() {
 	stop_mount
 }
 
+# The job's session survives, and no renewal is due.
+test_mount_fences_a_job() {
+	start_mount job
+	mkfifo "$work/go"
+	tally lock --lease 300 a -- sh -c "echo locked; read -r _ <'$work/go'
+		echo 1 | tee '$mnt/keys/covered'" >"$work/job.out" 2>&1 &
+	local holder=$!
+	track "$holder"
+	wait_for grep -q locked "$work/job.out"
+	take_copy
+	tally set c lost
+	wait_for test -e "$mnt/keys/c"
+	roll_back
+	wait_for sync "$mnt"
+	echo >"$work/go"
+	! wait "$holder" || fail "the job could write"
+	forget "$holder"
+	grep -q 'No locks available' "$work/job.out" || fail "$(cat "$work/job.out")"
+	stop_mount
+}
+
 # Locks have no revision, so this rollback loses none.
 test_mount_notices_an_erased_lock() {
 	start_mount fast -o lease=15

@@ -460,7 +460,7 @@ static int lock_finish(struct lock_run *r)
 {
 	const int status = r->group.status;
 	struct tally_errmsg msg = {""};
-	const int err = mounts_await_closes(&r->mounts, &msg);
+	const int err = mounts_end_job(&r->mounts, &msg);
 
 	if (r->lost)
 		return CLI_UNKNOWN;
@@ -473,6 +473,17 @@ static int lock_finish(struct lock_run *r)
 	return lock_confirm(r) ? CLI_DONE : CLI_UNKNOWN;
 }
 
+/* Runs in the command's process. */
+static void on_prepare(void *arg)
+{
+	struct lock_run *r = arg;
+	struct tally_errmsg msg;
+	const int err = mounts_begin_job(&r->mounts, &msg);
+
+	if (err)
+		_exit(cli_fail(r->c, r->name, err, msg.text));
+}
+
 static int lock_command(struct lock_run *r)
 {
 	int error;
@@ -481,10 +492,13 @@ static int lock_command(struct lock_run *r)
 	lock_signal = 0;
 	(void)sigprocmask(SIG_BLOCK, &r->signals, NULL);
 	lock_export(r);
+	r->mounts.session = r->session;
+	tally_tenant_name(r->c->t, r->mounts.tenant, sizeof(r->mounts.tenant));
 	r->has_started = true;
 	/* If this process dies, two thirds of the lease are left. */
 	error = process_group_start(&r->group, r->c->tail, &r->signals,
-	    (unsigned)MIN(LOCK_KILL_MS, r->lease_ms / LOCK_RENEWALS));
+	    (unsigned)MIN(LOCK_KILL_MS, r->lease_ms / LOCK_RENEWALS),
+	    on_prepare, r);
 	if (error)
 		return cli_fail(
 		    r->c, r->c->tail[0], TALLY_ENOMEM, strerror(error));

@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -40,7 +41,8 @@ struct query_result {
 	char text[TALLY_CLUSTER_ID_MAX];
 };
 
-typedef void query_fn(const char *subject, struct query_result *out);
+typedef void query_fn(
+    const struct mounts *m, const char *subject, struct query_result *out);
 
 static void query_attribute(
     const char *path, const char *name, struct query_result *out)
@@ -55,15 +57,19 @@ static void query_attribute(
 		out->error = errno;
 }
 
-static void query_cluster(const char *path, struct query_result *out)
+static void query_cluster(
+    const struct mounts *m, const char *path, struct query_result *out)
 {
+	(void)m;
 	query_attribute(path, TALLY_MOUNT_CLUSTER, out);
 }
 
-static void query_barrier(const char *path, struct query_result *out)
+static void query_barrier(
+    const struct mounts *m, const char *path, struct query_result *out)
 {
 	char *inside = tally_format("%s/.", path);
 
+	(void)m;
 	if (access(inside, F_OK) && errno == EACCES)
 		out->error = EACCES;
 	else
@@ -73,10 +79,12 @@ static void query_barrier(const char *path, struct query_result *out)
 
 /* The shell has opened standard input before the wait for the lock. If that is
  * a file of the cluster, have it show its present content. */
-static void query_input(const char *cluster, struct query_result *out)
+static void query_input(
+    const struct mounts *m, const char *cluster, struct query_result *out)
 {
 	const int fd = STDIN_FILENO;
 
+	(void)m;
 	if (fgetxattr(
 		fd, TALLY_MOUNT_CLUSTER, out->text, sizeof(out->text) - 1) < 0)
 		return;
@@ -85,7 +93,8 @@ static void query_input(const char *cluster, struct query_result *out)
 }
 
 /* No API key is sent, since another user may have chosen the source. */
-static void query_source(const char *source, struct query_result *out)
+static void query_source(
+    const struct mounts *m, const char *source, struct query_result *out)
 {
 	const struct tally_request request = {
 	    .method = "GET", .target = "/livez", .is_read = true};
@@ -94,6 +103,7 @@ static void query_source(const char *source, struct query_result *out)
 	struct tally_settings settings;
 	struct tally *t = NULL;
 
+	(void)m;
 	if (tally_settings_init(&settings, &opts, TALLY_SETTINGS_NO_KEY, NULL))
 		return;
 	opts.ca_file = settings.ca_file;
@@ -105,7 +115,8 @@ static void query_source(const char *source, struct query_result *out)
 	tally_settings_fini(&settings);
 }
 
-static _Noreturn void query_main(query_fn *fn, const char *subject, int fd)
+static _Noreturn void query_main(
+    const struct mounts *m, query_fn *fn, const char *subject, int fd)
 {
 	struct query_result result = {0};
 
@@ -115,7 +126,7 @@ static _Noreturn void query_main(query_fn *fn, const char *subject, int fd)
 	closefrom(MOUNTS_RESULT_FD + 1);
 	(void)close(STDOUT_FILENO);
 	(void)close(STDERR_FILENO);
-	fn(subject, &result);
+	fn(m, subject, &result);
 	_exit(write(MOUNTS_RESULT_FD, &result, sizeof(result)) < 0);
 }
 
@@ -144,7 +155,7 @@ static struct query_result query_run(const struct mounts *m, query_fn *fn,
 		return (struct query_result){.error = errno};
 	pid = fork();
 	if (pid == 0)
-		query_main(fn, subject, fds[1]);
+		query_main(m, fn, subject, fds[1]);
 	if (pid < 0)
 		result.error = errno;
 	(void)close(fds[1]);
@@ -156,6 +167,8 @@ static struct query_result query_run(const struct mounts *m, query_fn *fn,
 			result.error = EIO;
 		(void)waitpid(pid, NULL, 0);
 	} else if (pid > 0) {
+		/* It must not remain in a job, which would keep its lock. */
+		(void)setpgid(pid, pid);
 		(void)kill(pid, SIGKILL);
 	}
 	(void)close(fds[0]);
@@ -405,15 +418,79 @@ int mounts_sync_again(
 	return sync_input(m, cluster, msg);
 }
 
-int mounts_await_closes(const struct mounts *m, struct tally_errmsg *msg)
+/* --- the job */
+
+static void query_job(const struct mounts *m, const char *path,
+    const char *prefix, struct query_result *out)
+{
+	char *name =
+	    tally_format("%s%" PRIu64 ".%s", prefix, m->session, m->tenant);
+
+	query_attribute(path, name, out);
+	free(name);
+}
+
+static void query_begin(
+    const struct mounts *m, const char *path, struct query_result *out)
+{
+	query_job(m, path, TALLY_MOUNT_JOB_BEGIN, out);
+}
+
+static bool on_never(void *arg)
+{
+	(void)arg;
+	return false;
+}
+
+static void warn_if_unfenced(
+    const struct query_result *result, const char *path, const char *reason)
+{
+	if (strcmp(result->text, TALLY_MOUNT_JOB_UNFENCED) == 0)
+		(void)fprintf(stderr,
+		    "tally: warning: writes through %s are not fenced: %s\n",
+		    path, reason);
+}
+
+int mounts_begin_job(const struct mounts *m, struct tally_errmsg *msg)
+{
+	struct mounts own = *m;
+	size_t offset = 0;
+
+	own.interrupted = on_never;
+	for (const char *path; (path = strings_next(&m->paths, &offset));) {
+		const struct query_result result =
+		    query_run(&own, query_begin, path, m->timeout_ms);
+
+		warn_if_unfenced(&result, path,
+		    "the command is outside that mount's PID namespace; use "
+		    "flock(1) on the mount instead");
+		if (result.error && !is_unusable(result.error))
+			return tally_fail(msg, TALLY_EAGAIN,
+			    "the command was not started, because the mount %s "
+			    "cannot fence it (%s); check it, or unmount it",
+			    path, strerror(result.error));
+	}
+	return 0;
+}
+
+static void query_end(
+    const struct mounts *m, const char *path, struct query_result *out)
+{
+	query_job(m, path, TALLY_MOUNT_JOB_END, out);
+}
+
+int mounts_end_job(const struct mounts *m, struct tally_errmsg *msg)
 {
 	size_t offset = 0;
 
 	for (const char *path; (path = strings_next(&m->paths, &offset));) {
 		/* A mount handles any request only after earlier closes. */
-		const int error =
-		    query_run(m, query_cluster, path, m->timeout_ms).error;
+		const struct query_result result =
+		    query_run(m, query_end, path, m->timeout_ms);
+		const int error = result.error;
 
+		warn_if_unfenced(&result, path,
+		    "it has restarted during the command; see its log");
 		if (error == EINTR)
 			return TALLY_EINTR;
 		if (error && !is_unusable(error))

@@ -11,6 +11,7 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "wire/path.h"
 
 struct mounts {
 	tally_msec timeout_ms; /* for each mount of the cluster */
@@ -21,6 +22,9 @@ struct mounts {
 	/* The mount points that mounts_sync has synchronized, each ending in a
 	 * NUL. The caller initializes and finalizes it. */
 	struct tally_buf paths;
+	/* Of the lock; the caller sets them before the job begins. */
+	uint64_t session;
+	char tenant[TALLY_TENANT_MAX + 1];
 };
 
 /* Pass the barrier of each mount that this process can use and that belongs to
@@ -32,10 +36,15 @@ int mounts_sync(struct mounts *m, const char *cluster,
 int mounts_sync_again(const struct mounts *m, const char *cluster,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Wait until those mounts have stored the files that were closed so far, which
- * close(2) does not do for an emptied file. Returns TALLY_EUNKNOWN after the
- * timeout. */
-int mounts_await_closes(
+/* Have those of the lock's tenant fence the caller's process group. This is for
+ * a child process, so it does not call m->interrupted. Returns TALLY_EAGAIN if
+ * one fails. Prints a warning for one that cannot see the group. */
+int mounts_begin_job(
+    const struct mounts *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Wait until the mounts have stored the job's changes, which close(2) does not
+ * do for an emptied file. Returns TALLY_EUNKNOWN after a failure or the
+ * timeout. Prints a warning for one that has restarted during the job. */
+int mounts_end_job(
     const struct mounts *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

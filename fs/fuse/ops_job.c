@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The requests that `tally lock` makes before and after its command. */
+#include <config.h>
+
+#include "fs/fuse/ops_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/file.h"
+#include "fs/core/writeback.h"
+#include "fs/lock/job.h"
+#include "fs/supervisor/channel.h"
+
+/* The exception to the rule against process IDs (doc/dev/design/mount.md). */
+static struct job_group caller_group(const struct ops_call *o)
+{
+	return jobs_group_of(fuse_req_ctx(o->req)->pid);
+}
+
+void ops_job_fence(struct ops_call *o)
+{
+	jobs_fence(o->fs->locks, &o->c, caller_group(o));
+}
+
+static int begin_job(struct ops_call *o, struct tally_buf *out)
+{
+	const struct job_group group = caller_group(o);
+
+	if (group.id)
+		return jobs_begin(o->fs->locks, &o->c, group);
+	tally_buf_str(out, TALLY_MOUNT_JOB_UNFENCED);
+	return out->err;
+}
+
+static int end_job(struct ops_call *o, struct tally_buf *out)
+{
+	/* A caller that cannot be seen was warned at the beginning. */
+	if (!jobs_end(o->fs->locks, &o->c) && caller_group(o).is_visible)
+		tally_buf_str(out, TALLY_MOUNT_JOB_UNFENCED);
+	channel_pass_turn();
+	return out->err ? out->err : writeback_sync_job(o->fs, &o->c);
+}
+
+/* Return the rest of name after prefix, or NULL. */
+static const char *after_prefix(const char *name, const char *prefix)
+{
+	const size_t len = strlen(prefix);
+
+	return strncmp(name, prefix, len) == 0 ? name + len : NULL;
+}
+
+bool ops_job_is_query(const char *name)
+{
+	return after_prefix(name, TALLY_MOUNT_JOB_BEGIN) ||
+	       after_prefix(name, TALLY_MOUNT_JOB_END);
+}
+
+int ops_job_query(struct ops_call *o, const char *name, struct tally_buf *out)
+{
+	const char *begun = after_prefix(name, TALLY_MOUNT_JOB_BEGIN);
+	const char *lock = begun ? begun : name + strlen(TALLY_MOUNT_JOB_END);
+	char *dot;
+	const uint64_t session = strtoull(lock, &dot, 10);
+
+	if (*dot != '.' || !session || session > INT64_MAX)
+		return TALLY_EINVAL;
+	if (o->fs->is_read_only || !remote_is_tenant(o->fs->remote, dot + 1))
+		return 0;
+	o->c.fence.job = session;
+	return begun ? begin_job(o, out) : end_job(o, out);
+}

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Fences the changes of the jobs that `tally lock` runs.
+ *
+ * Killing a job whose lock is lost does not recall a write that is in transit,
+ * or that the mount repeats after an outage. A job therefore names its lock's
+ * session before its command starts, and the changes of its process group carry
+ * that session, in addition to the mount's. `tally lock` holds the lock until
+ * the group is empty, so no member outlives a lock that ends normally.
+ *
+ * The mount neither verifies, renews nor reclaims such a session. It can only
+ * make changes fail: those of the user who named it, or any if that is root.
+ *
+ * Every function is thread-safe.
+ */
+#ifndef TALLY_FS_LOCK_JOB_H
+#define TALLY_FS_LOCK_JOB_H
+
+#include <sys/types.h>
+
+#include "fs/lock/lock.h"
+
+enum { JOBS_PER_USER_MAX = 1024 };
+
+/* A process group. A number is 0 if it is outside the mount's PID namespace. */
+struct job_group {
+	pid_t id;
+	pid_t sid;       /* from getsid(2); it guards against the reuse of id */
+	bool is_visible; /* the thread is inside that namespace */
+};
+
+/* Return the group of a thread that is waiting for a reply. thread may be 0. */
+struct job_group jobs_group_of(pid_t thread);
+
+/* Fence group with the session c->fence.job. Returns TALLY_ESESSION if c's user
+ * has JOBS_PER_USER_MAX running jobs. */
+int jobs_begin(
+    struct locks *l, struct caller *c, struct job_group group) TALLY_MUST_CHECK;
+/* Forget the job c->fence.job of c's user. Returns false if there is none. */
+bool jobs_end(struct locks *l, const struct caller *c);
+
+/* Set c->fence.job if c, a member of group, belongs to a job. */
+void jobs_fence(struct locks *l, struct caller *c, struct job_group group);
+/* Set it for a change that was requested under session and is sent only now.
+ * This has no effect if session is 0, or after jobs_end(). */
+void jobs_fence_earlier(struct locks *l, struct caller *c, uint64_t session);
+
+#endif

@@ -1,0 +1,186 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Once a job of `tally lock` has lost its lock, it can change nothing through a mount."""
+import contextlib
+import errno
+import fcntl
+import os
+import sys
+
+import pytest
+
+from tallytest import DEADLINE_S, require, run, wait_for
+from tallytest.files import NOBODY, cat, fails, fork, join, opened, put
+from tallytest.mount import Mount, start_proxy
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+RELEASE = """curl -sfo /dev/null --unix-socket $TALLY_SOCKET -XPOST \\
+    http://tally/db/api/v1/lock/release?session="""
+LOSE = RELEASE + "${TALLY_FENCE%%:*}"
+
+
+@pytest.fixture(scope="module")
+def here(module_sandbox, shared_node):
+    return Mount(module_sandbox, shared_node, "here", "lease=300", "allow_other").start()
+
+
+def job(mount, script, status, wrapper=()):
+    """The lease is so long that only the cluster knows of a loss."""
+    require("curl")
+    return run(*wrapper, "tally", "lock", "--lease", 300, "job", "--", "sh", "-c", script,
+               env={"TALLY_SOCKET": mount.node.socket}, status=status)
+
+
+@contextlib.contextmanager
+def unrelated_flock(mount, is_held=True):
+    with opened(f"{mount}/keys/unrelated", os.O_RDONLY | os.O_CREAT) as fd:
+        if is_held:
+            fcntl.flock(fd, fcntl.LOCK_EX)
+        yield
+
+
+@pytest.mark.parametrize("has_flock", [False, True])
+def test_a_lost_job_changes_nothing(here, space, has_flock):
+    name = f"fenced{has_flock}"
+    path = f"{here}/{space}/{name}"
+    put(path, b"next")
+    with unrelated_flock(here, has_flock):
+        result = job(here, f"""
+            exec 3>{path}
+            {LOSE}
+            exec 3>&-
+            echo stale >{path}; echo stale >>{path}; truncate -s 1 {path}
+            (flock 4; echo stale >&4) 4>>{path}
+            mv {path} {path}2; rm {path}; echo stale >{path}2
+            echo 'n 1' >{here}/ctl/bump && echo bumped
+            echo stale >>{here}/events/fenced && echo published
+            setsid -w sh -c 'echo free >{path}3'""", 4)
+        assert result.out == "" and "No locks available" in result.err
+        assert [here.stored(space, f"{name}{n}") for n in ("", 2, 3)] == [b"next", None, b"free\n"]
+        job(here, f"echo 2 >>{path}", 0)
+    assert here.stored(space, name) == cat(path) == b"next2\n"
+
+
+def test_a_job_does_not_hide_the_loss_of_a_flock(here, space):
+    put(f"{here}/{space}/either", b"next")
+    with unrelated_flock(here):
+        session = here.locks("unrelated", granted=True)[0]["session"]
+        job(here, f"{RELEASE}{session}; /bin/echo stale >{here}/{space}/either", 1)
+    assert here.stored(space, "either") == b"next"
+
+
+def test_a_write_does_not_outlast_an_outage(sandbox, node):
+    """The proxy is the host's link. The mount's own lease survives the outage."""
+    hold = sandbox.dir / "hold"
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="POST")
+    node.tally("tenant", "create", "shop")
+    key = sandbox.write("key", node.create_key("-t", "shop"))
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}", source=proxy).start()
+    job(mount, f"echo of another tenant >{mount}/keys/n", 0)
+    with unrelated_flock(mount), node.client(tenant="shop") as client:
+        holder = sandbox.spawn(
+            "tally", "-s", proxy, "-t", "shop", "lock", "--lease", 2, "job", "--", "sh", "-c",
+            f"exec >{mount}/keys/n; : 3>{hold}; echo stale", log="job")
+        wait_for(hold.exists, "the outage")
+        wait_for(lambda: not client.get("lock?key=job")["locks"], "the lease to expire")
+        client.post("set?key=n&value=next")
+        hold.unlink()
+        assert holder.wait(DEADLINE_S) == 4
+        assert cat(f"{mount}/keys/n") == b"next"
+        assert client.get("get?key=n")["data"] == "next"
+
+
+@pytest.mark.parametrize("wrapper, writer", [
+    pytest.param("", f"{sys.executable} -Sc 'import sys, threading; threading.Thread("
+                 "target=open(sys.argv[1], \"ab\", 0).write, args=[b\"x\"]).start()'", id="thread"),
+    pytest.param("", "runuser -u nobody -- tee", id="runuser", marks=needs_root),
+    pytest.param("unshare -pf", "tee", id="container", marks=needs_root),
+    pytest.param("tally lock outer --", "tee", id="nested")])
+def test_every_member_of_the_group_is_fenced(here, wrapper, writer):
+    path = f"{here}/keys/member"
+    put(path, b"next")
+    os.chmod(path, 0o666)
+    result = job(here, f"{LOSE}; echo stale | {writer} {path}; true", 4, wrapper.split())
+    assert "No locks available" in result.err
+    assert here.stored("keys", "member") == b"next"
+
+
+def test_a_mount_with_a_confined_key_is_fenced(sandbox, node):
+    node.api.post("fs/mkdir", {"path": "app", "uid": 1234, "gid": 1234})
+    key = sandbox.write("key", node.create_key("--prefix", "app/", "--owner", "1234:1234"))
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}").start()
+    job(mount, f"cd {mount}/keys/app; echo held >n; {LOSE}; echo stale >n; true", 4)
+    assert mount.stored("keys", "app/n") == b"held\n"
+
+
+def test_a_node_without_job_fences_checks_a_single_lock(sandbox, node):
+    proxy = start_proxy(sandbox, node, PROXY_REPLACE="Tally-Job-Fence Unknown")
+    mount = Mount(sandbox, node, "mount", source=proxy).start()
+    job(mount, f"cd {mount}/keys; echo held >n; {LOSE}; echo stale >n; true", 4)
+    assert mount.stored("keys", "n") == b"held\n"
+
+
+@pytest.mark.parametrize("data", [b"", b"stale"])
+def test_what_a_killed_job_left_open_stays_fenced(here, data):
+    name = "blobs" if data else "keys", "left"
+    path = os.path.join(here, *name)
+    put(path, b"next")
+
+    def leave_open():
+        parents_group = os.getpgrp()
+        os.setpgrp()
+        os.getxattr(here, "system.tally.begin.1.default")
+        fd = os.open(path, os.O_WRONLY | os.O_TRUNC)
+        os.write(fd, data)
+        os.setpgid(0, parents_group)
+        put(f"{here}/keys/notices", b"that the group is empty")
+
+    join(fork(leave_open))
+    assert cat(path) == here.stored(*name) == b"next"
+
+
+def test_a_descriptor_and_a_daemon_outlive_a_job(here, space):
+    path = f"{here}/{space}/outlives"
+    run("sh", "-ec", f"""
+        {{ echo 1; tally lock job echo 2; echo 3; }} >>{path}
+        tally lock job -- sh -c 'exec 3>{path}2; setsid -w setsid -f sh -c "
+            tally lock job true; echo 4 >&3"' | cat""", env={"TALLY_SOCKET": here.node.socket})
+    assert here.stored(space, "outlives") == b"1\n2\n3\n"
+    wait_for(lambda: here.stored(space, "outlives2") == b"4\n", "the daemon's write")
+
+
+@needs_root
+def test_a_user_cannot_disturb_the_job_of_another(here):
+    path = f"{here}/blobs/half"
+    put(path, b"old")
+    session = here.node.api.post("lock/open", {"ttl": 300})["session"]
+
+    def interfere():
+        os.setpgrp()
+        os.getxattr(here, f"system.tally.begin.{session}.default")
+        with opened(path, os.O_WRONLY) as fd:
+            os.write(fd, b"new")
+            os.seteuid(NOBODY)
+            os.getxattr(here, f"system.tally.end.{session}.default")
+            for bogus in range(1, 1100):  # more than the mount retains
+                os.getxattr(here, f"system.tally.begin.{bogus}.default")
+            os.seteuid(0)
+            assert here.stored("blobs", "half") == b"old"
+        put(path, b"held")
+        here.node.api.post("lock/release", {"session": session})
+        fails(errno.ENOLCK, os.unlink, path)
+
+    join(fork(interfere))
+
+
+@needs_root
+@pytest.mark.parametrize("option, warnings", [("rw", 1), ("ro", 0)])
+def test_a_mount_that_cannot_see_the_job_is_reported(sandbox, node, option, warnings):
+    mount = Mount(sandbox, node, "mount", option, wrapper=["unshare", "-pf"]).start()
+    assert job(mount, "true", 0).err.count(f"{mount} are not fenced") == warnings
+
+
+def test_a_restart_of_the_mount_is_reported(mount):
+    assert job(mount, "true", 0).err == ""
+    script = f"kill -9 {mount.worker}; until sync {mount}; do sleep 0.1; done"
+    assert f"{mount} are not fenced: it has restarted" in job(mount, script, 0).err
