@@ -11,6 +11,7 @@ if [ "$EUID" -ne 0 ] || [ ! -d "$cache/root" ] || [[ -z ${uses_build-} && ! -d $
 	exit 77
 fi
 if [ $$ -ne 1 ]; then
+	export outer_pid=$$
 	exec unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0" "$@"
 fi
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
@@ -100,6 +101,12 @@ mount_cgroups() {
 # create_machine N [NAME]: boot the machine NAME, by default dbN, which has the
 # packages in /root.
 create_machine() {
+	create_root "$@"
+	boot "${2:-db$1}"
+}
+
+# create_root N [NAME]: likewise, but do not boot it yet.
+create_root() {
 	local name=${2:-db$1}
 	local dir=$work/$name
 	[ "${#machines[@]}" -gt 0 ] || mount_cgroups
@@ -112,14 +119,13 @@ create_machine() {
 	printf '%s\n' '127.0.0.1 localhost' 10.0.0.{'1 db1','2 db2','3 db3','4 db4','9 ops'} \
 		>"$dir/root/etc/hosts"
 	[ -n "${uses_build-}" ] || cp "$cache"/packages/*.deb "$dir/root/root"
-	boot "$name"
 }
 
 boot() {
 	mkdir -p "$cgroups-$1"
 	(
 		echo "$BASHPID" >"$cgroups-$1/cgroup.procs"
-		exec systemd-nspawn --quiet --boot --register=no --keep-unit \
+		exec setsid systemd-nspawn --quiet --boot --register=no --keep-unit \
 			--machine "$1" --directory "$work/$1/root" --bind /dev/fuse \
 			--network-namespace-path "/run/netns/$1" --resolv-conf=off \
 			--capability=CAP_IPC_LOCK,CAP_NET_ADMIN --link-journal=no --console=read-only
@@ -145,7 +151,7 @@ on() {
 # power_off MACHINE [SIGNAL]: the default is a crash; RTMIN+4 is a shutdown.
 power_off() {
 	kill -s "${2:-KILL}" "$(init_of "$1")"
-	wait "$(cat "$work/$1/nspawn.pid")" || :
+	eventually has_exited "$(cat "$work/$1/nspawn.pid")"
 	find "$cgroups-$1" -depth -type d -delete
 }
 

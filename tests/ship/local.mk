@@ -13,4 +13,6 @@ ship_tests = \
 	tests/ship/setup.sh \
 	$(END)
 EXTRA_DIST += $(ship_tests) tests/ship/dm_crypt.py tests/ship/fleet.sh \
-	tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare
+	tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare tests/ship/site.sh \
+	tests/ship/site/build.sh tests/ship/site/checks.sh tests/ship/site/job.sh \
+	tests/ship/site/service.py tests/ship/site/year.sh
