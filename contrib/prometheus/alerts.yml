@@ -3,8 +3,22 @@
 #
 # Severities: critical needs action now, warning within the working day, and info
 # when convenient. Every node reports the alarms and the lag of all members, so
-# those rules aggregate by member.
+# those rules aggregate by member. A failover causes a few errors and slow requests,
+# which clients repeat, so a rule for those must wait longer than its range.
 groups:
+  # These keep one fault from raising alerts that point elsewhere.
+  - name: tally-causes
+    rules:
+      # Such a node takes healthy members for unreachable, and mirrors for stale.
+      - record: tally:outdated
+        expr: tally_staleness_seconds > 10 or tally_staleness_seconds < 0
+
+      # A critical alert already names the cause of errors, delays and lag.
+      - record: tally:cannot_write
+        expr: |
+          max by (job) (ALERTS{alertname="TallyNoLeader",alertstate="firing"}
+            or ALERTS{alertname="TallyStorageFailure",alertstate="firing",kind=~".*_full|disk_stalled"})
+
   - name: tally-availability
     rules:
       - alert: TallyNodeDown
@@ -26,7 +40,9 @@ groups:
           runbook: doc/OPERATIONS.md#tallynoleader
 
       - alert: TallyMemberUnreachable
-        expr: max by (job, name) (tally_alarm{kind=~"unreachable|peer_unreachable"})
+        expr: |
+          max by (job, name) (tally_alarm{kind=~"unreachable|peer_unreachable"}
+            unless on (job, instance) tally:outdated)
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -35,7 +51,9 @@ groups:
           runbook: doc/OPERATIONS.md#tallymemberunreachable
 
       - alert: TallyAlarm
-        expr: max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted|backup_lost|backup_corrupt|archive_hole|history_window"})
+        expr: |
+          max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted|backup_lost|backup_corrupt|archive_hole|history_window"})
+            unless on (job, kind) (tally_alarm{kind=~"lagging|keys_refused"} and on (job) tally:cannot_write)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -63,9 +81,10 @@ groups:
     rules:
       - alert: TallyHighErrorRate
         expr: |
-          sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready"}[5m]))
-            / sum by (job, instance) (rate(tally_endpoint_requests_total{endpoint!~"ready|health|metrics"}[5m])) > 0.001
-        for: 2m
+          sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready"}[2m]))
+            / sum by (job, instance) (rate(tally_endpoint_requests_total{endpoint!~"ready|health|metrics"}[2m])) > 0.001
+            unless on (job) tally:cannot_write
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: More than 0.1% of the requests to {{ $labels.instance }} fail
@@ -73,8 +92,10 @@ groups:
           runbook: doc/OPERATIONS.md#tallyhigherrorrate
 
       - alert: TallyManyErrors
-        expr: sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready"}[5m])) * 60 > 10
-        for: 2m
+        expr: |
+          sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready"}[2m])) * 60 > 10
+            unless on (job) tally:cannot_write
+        for: 3m
         labels: {severity: critical}
         annotations:
           summary: More than 10 requests per minute fail on {{ $labels.instance }}
@@ -82,7 +103,9 @@ groups:
           runbook: doc/OPERATIONS.md#tallymanyerrors
 
       - alert: TallyHighLatency
-        expr: histogram_quantile(0.99, rate(tally_request_duration_seconds_bucket{op=~"read|write"}[5m])) > 0.05
+        expr: |
+          histogram_quantile(0.99, rate(tally_request_duration_seconds_bucket{op=~"read|write"}[5m])) > 0.05
+            unless on (job) tally:cannot_write
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -91,7 +114,9 @@ groups:
           runbook: doc/OPERATIONS.md#tallyhighlatency
 
       - alert: TallyVeryHighLatency
-        expr: histogram_quantile(0.99, rate(tally_request_duration_seconds_bucket{op=~"read|write"}[5m])) > 1
+        expr: |
+          histogram_quantile(0.99, rate(tally_request_duration_seconds_bucket{op=~"read|write"}[2m])) > 1
+            unless on (job) tally:cannot_write
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -113,7 +138,9 @@ groups:
       - alert: TallyReplicationLag
         expr: |
           max by (job, name) ((tally_peer_lag_entries > 10000 or tally_peer_lag_seconds > 60)
-            * on (job, instance, id) group_left (name) tally_peer_info)
+            * on (job, instance, id) group_left (name) tally_peer_info
+            unless on (job, instance, id) tally_peer_up == 0)
+            unless on (job) tally:cannot_write
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -134,8 +161,9 @@ groups:
 
       - alert: TallyApplyLag
         expr: |
-          tally_raft_commit_index - tally_fsm_applied_index > 10000
-            or tally_staleness_seconds > 60
+          (tally_raft_commit_index - tally_fsm_applied_index > 10000
+            or tally_staleness_seconds > 60)
+            unless on (job) tally:cannot_write
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -347,7 +375,9 @@ groups:
           runbook: doc/OPERATIONS.md#tallybreakeropen
 
       - alert: TallyMirrorStale
-        expr: max by (job, tenant, space, prefix) (tally_mirrors{state=~"stale|failing"}) > 0
+        expr: |
+          max by (job, tenant, space, prefix) (tally_mirrors{state=~"stale|failing"}
+            unless on (job, instance) tally:outdated) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -356,7 +386,9 @@ groups:
           runbook: doc/OPERATIONS.md#tallymirrorstale
 
       - alert: TallyRolloutHalted
-        expr: max by (job, tenant, space, prefix) (tally_mirrors{state="halted"}) > 0
+        expr: |
+          max by (job, tenant, space, prefix) (tally_mirrors{state="halted"}
+            unless on (job, instance) tally:outdated) > 0
         labels: {severity: warning}
         annotations:
           summary: The rollout of {{ $labels.prefix }} in tenant {{ $labels.tenant }} is halted

@@ -466,3 +466,76 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: 'ALERTS{alertname="TallyRolloutHalted",alertstate="firing",severity="warning",job="tally",tenant="t",space="keys",prefix="web/"}', value: 1}
+
+  # Whole incidents, as tests/ship/site.sh shows them, with all the alerts of each.
+  - name: a failover
+    interval: 1m
+    input_series:
+      - {series: 'tally_endpoint_errors_total{job="tally",instance="a",code="5xx",endpoint="set"}', values: 0+0x5 90+0x25}
+      - {series: 'tally_endpoint_requests_total{job="tally",instance="a",endpoint="set"}', values: 0+100x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="1"}', values: 0+0x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="2.5"}', values: 0+0x5 90+0x25}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="+Inf"}', values: 0+0x5 90+0x25}
+    promql_expr_test:
+      - expr: group by (alertname, name) (count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 25m
+        exp_samples: []
+
+  - name: a dead node
+    interval: 1m
+    input_series:
+      - {series: 'tally_alarm{job="tally",instance="b",kind="unreachable",name="db1"}', values: 1+0x30}
+      - {series: 'tally_peer_lag_seconds{job="tally",instance="b",id="1"}', values: 0+60x30}
+      - {series: 'tally_peer_info{job="tally",instance="b",id="1",name="db1"}', values: 1+0x30}
+      - {series: 'tally_peer_up{job="tally",instance="b",id="1"}', values: 0+0x30}
+    promql_expr_test:
+      - expr: group by (alertname, name) (count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TallyMemberUnreachable",name="db1"}', value: 1}
+
+  - name: a node that is cut off
+    interval: 1m
+    input_series:
+      - {series: 'tally_alarm{job="tally",instance="a",kind="no_leader",name="db1"}', values: 1+0x30}
+      - {series: 'tally_alarm{job="tally",instance="a",kind="unreachable",name="db2"}', values: 1+0x30}
+      - {series: 'tally_alarm{job="tally",instance="b",kind="unreachable",name="db1"}', values: 1+0x30}
+      - {series: 'tally_staleness_seconds{job="tally",instance="a"}', values: 15+60x30}
+      - {series: 'tally_alarm{job="tally",instance="a",kind="keys_refused",name="db1"}', values: 1+0x30}
+      - {series: 'tally_mirrors{job="tally",instance="a",prefix="web/",state="stale"}', values: 2+0x30}
+      - {series: 'tally_peer_lag_seconds{job="tally",instance="b",id="1"}', values: 0+60x30}
+      - {series: 'tally_peer_info{job="tally",instance="b",id="1",name="db1"}', values: 1+0x30}
+      - {series: 'tally_peer_up{job="tally",instance="b",id="1"}', values: 0+0x30}
+      - {series: 'tally_endpoint_errors_total{job="tally",instance="a",code="5xx",endpoint="set"}', values: 0+20x30}
+      - {series: 'tally_endpoint_requests_total{job="tally",instance="a",endpoint="set"}', values: 0+100x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="1"}', values: 0+0x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="2.5"}', values: 0+20x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="+Inf"}', values: 0+20x30}
+    promql_expr_test:
+      - expr: group by (alertname, name) (count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TallyNoLeader",name="db1"}', value: 1}
+          - {labels: '{alertname="TallyMemberUnreachable",name="db1"}', value: 1}
+
+  - name: a full disk
+    interval: 1m
+    input_series:
+      - {series: 'tally_alarm{job="tally",instance="a",kind="disk_full",name="db1"}', values: 1+0x30}
+      - {series: 'tally_alarm{job="tally",instance="a",kind="lagging",name="db1"}', values: 1+0x30}
+      - {series: 'tally_staleness_seconds{job="tally",instance="a"}', values: 15+60x30}
+      - {series: 'tally_alarm{job="tally",instance="a",kind="keys_refused",name="db1"}', values: 1+0x30}
+      - {series: 'tally_mirrors{job="tally",instance="a",prefix="web/",state="stale"}', values: 2+0x30}
+      - {series: 'tally_peer_lag_seconds{job="tally",instance="b",id="1"}', values: 0+60x30}
+      - {series: 'tally_peer_info{job="tally",instance="b",id="1",name="db1"}', values: 1+0x30}
+      - {series: 'tally_peer_up{job="tally",instance="b",id="1"}', values: 1+0x30}
+      - {series: 'tally_endpoint_errors_total{job="tally",instance="a",code="5xx",endpoint="set"}', values: 0+20x30}
+      - {series: 'tally_endpoint_requests_total{job="tally",instance="a",endpoint="set"}', values: 0+100x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="1"}', values: 0+0x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="2.5"}', values: 0+20x30}
+      - {series: 'tally_request_duration_seconds_bucket{job="tally",instance="a",op="write",le="+Inf"}', values: 0+20x30}
+    promql_expr_test:
+      - expr: group by (alertname, name) (count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TallyStorageFailure",name="db1"}', value: 1}
