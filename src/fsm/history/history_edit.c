@@ -68,7 +68,11 @@ static int64_t deadline_of(int64_t begin_ns)
 static bool is_same_author(
     const struct history_author *a, const struct history_author *b)
 {
-	if (a->uid != b->uid || !tally_bytes_eq(a->key_id, b->key_id) ||
+	if (a->uid != b->uid || !tally_bytes_eq(a->key_id, b->key_id))
+		return false;
+	/* A user of the socket works on that node, but a load balancer sends
+	 * each request of an API key to another. */
+	if (!a->key_id.len &&
 	    !tally_bytes_eq(history_author_node(a), history_author_node(b)))
 		return false;
 	if (!history_claims_agree(a, b))
