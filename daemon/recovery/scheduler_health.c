@@ -93,6 +93,10 @@ static void sample_lag(struct repo_scheduler *sched)
 	if (sched->archiver.released != s->archived)
 		s->advanced_ms = sched->now_ms;
 	s->archived = sched->archiver.released;
+	/* The archiver reads only what is committed to the store. While the
+	 * node's own disk prevents that, the destination is not to blame. */
+	if (apply_visible_revision(sched->host->parts.apply) <= s->archived)
+		s->advanced_ms = sched->now_ms;
 	for (size_t i = 0; sched->is_active && i < s->sample_count; i++)
 		if (s->samples[i].revision > s->archived)
 			s->samples[n++] = s->samples[i];
