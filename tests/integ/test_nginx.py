@@ -44,7 +44,7 @@ class Site:
         text = (SOURCE / "contrib/nginx/tally.conf").read_text()
         for pattern, value in (("listen 443", f"listen {address}"),
                                ("/etc/ssl/certs/[^;]*", self.ca), ("/etc/ssl/private/[^;]*", key),
-                               *((f"db{n}.example.com:8080", node.public)
+                               *((f"10.0.0.{n}:8080", node.public)
                                  for n, node in enumerate(self.cluster, 1))):
             text = re.sub(pattern, str(value), text)
         home, included = sandbox.dir / "nginx", sandbox.write("nginx/tally.conf", text)
@@ -93,6 +93,14 @@ def test_a_watch_is_not_buffered(site):
         assert next(x for x in map(json.loads, watch) if x["op"] != "progress")["key"] == "watched"
 
 
+def test_one_revert_undoes_an_edit_that_was_spread_over_the_nodes(site):
+    client, node = site.client(), site.cluster[1]
+    names = [f"spread/{n}" for n in range(6)]
+    for name in names:
+        client.post("set", {"key": name, "value": "x"})
+    assert len(set(re.findall(r"key:\S+", node.tally("history", "spread", "--all").out))) > 1
+    edit = node.tally("history", "spread").out.splitlines()[-1].split()[0]
+    assert "6 removed" in node.tally("revert", "spread", edit, "--yes").out
 def test_a_range_reaches_the_node(site):
     site.cluster[1].tally("set", "/blobs/range", "abc")
     assert run("curl", "-s", "--cacert", site.ca, "-H", f"Authorization: {site.key}", "-r", "1-1",

@@ -50,6 +50,7 @@ no CA|tallyd-setup renew
 must include this one|tallyd-setup init db2 db3
 not a host name|tallyd-setup init db1,db2
 without a port|tallyd-setup init db1:8082
+without a port|tallyd-setup invite db1:443
 bad ip address|tallyd-setup init db1 10.0.0.300
 needs the hosts|tallyd-setup init --s3 s3://tally/site <credentials
 s3://BUCKET|tallyd-setup init db1 --s3 tally <credentials
