@@ -78,6 +78,7 @@ expect yes on db3 tally get purged
 step "the cluster is rebuilt from one node's archive"
 eventually on db2 sh -c 'tally archive cat | grep purged'
 for name in db1 db2 db3; do on $name systemctl stop tallyd; done
+documented db2 set-aside
 documented db2 restore
 for name in db1 db3; do
 	copy_secret db2 $name

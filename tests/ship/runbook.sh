@@ -122,6 +122,7 @@ runbook db2 offsite
 on db2 tally set last 'after the backup'
 copy db2 tally.backup db3
 for node in db1 db2 db3; do on $node systemctl stop tallyd; done
+runbook db3 set-aside
 runbook db3 rebuild
 join_to db3 rejoin db1 db2
 stored last write
