@@ -27,7 +27,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} is down
-          description: Prometheus cannot scrape it. Check systemctl status tallyd on that host.
+          description: Prometheus cannot scrape it. Check systemctl status tallyd on that host, the network and the name server.
           runbook: doc/OPERATIONS.md#tallynodedown
 
       - alert: TallyNoLeader
@@ -150,7 +150,7 @@ groups:
 
       - alert: TallyPeerErrors
         expr: |
-          rate(tally_peer_errors_total[5m]) > 0.1
+          rate(tally_peer_errors_total[2m]) > 0.1
             and on (job, instance, id) tally_peer_up == 1
         for: 10m
         labels: {severity: warning}
@@ -345,8 +345,9 @@ groups:
 
       - alert: TallyArchiveLag
         expr: |
-          tally_archive_lag_seconds > 60
-            or tally_store_revision - (tally_archive_revision > 0) > 10000
+          (tally_archive_lag_seconds > 60
+            or tally_store_revision - (tally_archive_revision > 0) > 10000)
+            unless on (job, instance) tally:outdated
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -521,6 +521,7 @@ tests:
   - name: a full disk
     interval: 1m
     input_series:
+      - {series: 'tally_archive_lag_seconds{job="tally",instance="a"}', values: 15+60x30}
       - {series: 'tally_alarm{job="tally",instance="a",kind="disk_full",name="db1"}', values: 1+0x30}
       - {series: 'tally_alarm{job="tally",instance="a",kind="lagging",name="db1"}', values: 1+0x30}
       - {series: 'tally_staleness_seconds{job="tally",instance="a"}', values: 15+60x30}
