@@ -51,13 +51,14 @@ expect() {
 	expect_out "$1"
 }
 
-# eventually COMMAND...: like wait_for, for commands that are costly to start.
+# eventually COMMAND...: like wait_for, for commands that are costly to start. It tries
+# every $pause seconds, for $patience seconds.
 eventually() {
-	local deadline=$((SECONDS + 180))
+	local deadline=$((SECONDS + ${patience:-180}))
 	until "$@" >"$work/attempt" 2>&1; do
 		[ "$SECONDS" -lt "$deadline" ] ||
 			fail "timed out waiting for: $*: $(tail -n 5 "$work/attempt")"
-		sleep 0.5
+		sleep "${pause:-0.5}"
 	done
 }
 

@@ -48,8 +48,17 @@ if [ "${1-}" = --keep ]; then
 	step "the site is running; try: $2 on db1 tally status"
 	until [ -e "$work/stop" ]; do sleep 1; done
 	rm "$2"
+elif [ $# -eq 0 ]; then
+	set -o pipefail
+	halves=() failed=
+	for n in 0 1; do
+		# shellcheck disable=SC2086 # a list of names
+		(bash "$0" ${year[n]} 2>&1 | sed -u "s/^FAIL/& in half $((n + 1))/; t; s/^/$((n + 1)): /") &
+		halves+=($!)
+	done
+	for pid in "${halves[@]}"; do wait "$pid" || failed=yes; done
+	[ -z "$failed" ] || fail "the site has not lasted the year"
 else
-	[ $# -gt 0 ] || set -- "${year[@]}"
 	for event; do
 		[[ " ${year[*]} " == *" $event "* ]] || fail "there is no event $event; choose from: ${year[*]}"
 	done

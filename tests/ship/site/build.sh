@@ -2,7 +2,7 @@
 # shellcheck shell=bash disable=SC2016,SC2154 # sourced by site.sh; the machines expand commands
 # The hosts of the site, and how each is set up:
 #   db1 to db3  the nodes, each with a disk of its own on /var/lib/tally
-#   ops1, ops2  the jobs, a service and a mirrored nginx; ops2 has no route to the nodes
+#   ops1, ops2  the jobs, a service and a mirrored nginx; ops2 must use the proxy
 #   proxy       nginx, for tally.example.com and www.example.com
 #   infra       the name server and Prometheus
 # MinIO runs outside the machines, as s3.example.com.
@@ -47,14 +47,14 @@ create_hosts() {
 	step "the machines boot"
 	for host in infra proxy "${nodes[@]}" "${clients[@]}"; do new_host "$host"; done
 	ip address add "$minio_host/24" dev lan
-	ip -n ops2 route add prohibit 10.0.0.0/29
+	ip -n ops2 rule add dport 8080 prohibit
 	start_minio
 	s3_curl my-bucket -X PUT
 }
 
 build_name_server() {
 	local host
-	quietly on infra apt-get install dnsmasq
+	quietly on infra apt-get install dnsmasq openssh-client
 	{
 		for host in "${!number[@]}"; do echo "10.0.0.${number[$host]} $host.example.com"; done
 		echo "10.0.0.${number[proxy]} tally.example.com www.example.com"
@@ -91,14 +91,17 @@ build_cluster() {
 
 build_proxy() {
 	local node
-	quietly on proxy apt-get install nginx openssl
-	for node in "${nodes[@]}"; do on "$node" tallyd-setup renew tally.example.com; done
-	on db1 cat /etc/tally/ca.pem | put proxy /etc/nginx/tally-ca.pem
-	on db1 cat /etc/tally/cert.pem | put proxy /etc/ssl/certs/tally.example.com.pem
-	on db1 cat /etc/tally/key.pem | put proxy /etc/ssl/private/tally.example.com.key
-	on db1 sed -e 's|proxy_pass http:|proxy_pass https:|' \
-		-e 's|proxy_http_version.*|& proxy_ssl_verify on; proxy_ssl_name tally.example.com; proxy_ssl_trusted_certificate tally-ca.pem;|' \
-		/usr/share/tallyfs/nginx/tally.conf | put proxy /etc/nginx/conf.d/tally.conf
+	quietly on proxy apt-get install nginx openssl openssh-client
+	allow_ssh proxy
+	documented proxy proxy
+	quietly run proxy 'new="openssl req -x509 -newkey ed25519 -nodes" name=tally.example.com
+		$new -subj /CN=company -keyout ca.key -out ca.pem
+		$new -subj /CN=$name -CA ca.pem -CAkey ca.key -addext subjectAltName=DNS:$name \
+			-keyout /etc/ssl/private/$name.key -out /etc/ssl/certs/$name.pem'
+	for node in "${nodes[@]}"; do
+		on proxy cat ca.pem | put "$node" proxy-ca.pem
+		documented "$node" proxy-ca
+	done
 	quietly on proxy openssl req -x509 -newkey ed25519 -nodes -subj /CN=www.example.com \
 		-keyout /etc/nginx/www.key -out /etc/nginx/www.pem
 	put proxy /etc/nginx/conf.d/www.conf <<-END
@@ -121,8 +124,7 @@ build_clients() {
 	done
 	documented ops1 save-settings
 	runbook ops1 client
-	on db1 tallyd-setup invite --client ops2 tally.example.com | sed /^url/s/8080/443/ |
-		on ops2 tallyfs-setup /srv/tally
+	runbook ops2 proxy-client
 	runbook ops1 first-data
 	run ops1 'cd /srv/tally; install -d -o app -g app keys/team blobs/team'
 	on db1 tally chown 2000:2000 /cache/
@@ -186,7 +188,7 @@ start_work() {
 }
 
 build_monitoring() {
-	on db1 tar -C /usr/share -c tallyfs/prometheus | on infra tar -C /usr/share -x
+	allow_ssh infra
 	quietly run infra "$(doc_block prometheus)"
 }
 

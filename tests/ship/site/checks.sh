@@ -83,3 +83,50 @@ query() {
 alerts() {
 	query "ALERTS${1:+[$1]}" '.metric | "\(.alertstate) \(.alertname) \(.name // .instance // "") \(.kind // "")"'
 }
+
+# These depend on what else the host is doing, so they are reported but not judged.
+speed_alerts='Tally(HighLatency|SlowLogWrites|SlowCommits)'
+
+# These report a past failure for a fixed time, which alerts.yml gives.
+lasting_alerts='Tally(BackupFailed|ApplyErrors)'
+
+is_firing() {
+	alerts | grep "^firing $1"
+}
+
+# raises ALERT [SUBJECT]: wait until it fires. Any alert that an event does not await
+# or allow is a failure.
+raises() {
+	patience=900 pause=5 eventually is_firing "$*"
+	step "alert: $*"
+	may_raise "$*"
+}
+
+# may_raise PATTERN: these alerts are right too, but depend on how long the remedy takes.
+may_raise() {
+	echo "^firing $1" >>"$work/expected"
+}
+
+is_scraping() {
+	[ "$(query 'sum(up)' '.value[1]')" = 3 ]
+}
+
+is_quiet() {
+	is_scraping && ! alerts | grep -Ev "$speed_alerts|$lasting_alerts"
+}
+
+# Weeks pass between the events, so no rule may add up the restarts of several.
+forget_metrics() {
+	run infra 'systemctl stop prometheus; rm -rf /var/lib/prometheus/metrics2/*
+		systemctl start prometheus'
+	pause=2 eventually is_scraping
+	echo "$speed_alerts" >"$work/expected"
+}
+
+# No alert is pending or firing any longer, and only the expected ones have fired.
+check_alerts() {
+	patience=420 pause=5 eventually is_quiet
+	alerts 1d >"$work/alerts"
+	sed 's/^/was /' "$work/alerts"
+	! grep ^firing "$work/alerts" | grep -Evf "$work/expected" || fail "those alerts are misleading"
+}
