@@ -9,6 +9,6 @@ cd "$top_srcdir/contrib/prometheus"
 promtool check config prometheus.yml
 sed -n 's/.*- alert: //p' alerts.yml >"$work/alerts"
 [ -s "$work/alerts" ] || fail "found no alerts"
-sed -n 's/^  - name: //p' alerts_test.yml | diff "$work/alerts" - ||
+sed -n 's/^  - name: Tally/Tally/p' alerts_test.yml | diff "$work/alerts" - ||
 	fail "the alerts (<) and their tests (>) differ"
 promtool test rules alerts_test.yml
