@@ -72,19 +72,22 @@ restart_each() {
 	done
 }
 
+# Prometheus goes first, because after a restart it repeats for five minutes any alarm
+# that it saw last.
 reboots() {
+	restart_each RTMIN+4 infra proxy "${clients[@]}"
+	jobs_continue
 	unnoticed restart_each RTMIN+4 "${nodes[@]}"
-	restart_each RTMIN+4 "${clients[@]}" proxy infra
 }
 
 crashes() {
-	restart_each KILL "${nodes[@]}" "${clients[@]}" proxy infra
+	restart_each KILL infra proxy "${clients[@]}" "${nodes[@]}"
 }
 
 # restart_all SIGNAL: each host returns before those that it depends on.
 restart_all() {
 	local host
-	for host in "${nodes[@]}" "${clients[@]}" proxy infra; do power_off "$host" "$1"; done
+	for host in infra "${nodes[@]}" "${clients[@]}" proxy; do power_off "$host" "$1"; done
 	for host in "${clients[@]}" proxy "${nodes[@]}" infra; do boot "$host"; done
 }
 
@@ -181,8 +184,9 @@ bucket_outage() {
 
 certificate() {
 	run db2 'cd /etc/tally
-		openssl x509 -in cert.pem -CA ca.pem -CAkey ca.key -days 5 -out ~/old.pem
-		cp ~/old.pem cert.pem; tally reload'
+		openssl req -x509 -key key.pem -CA ca.pem -CAkey ca.key -days 5 -subj /CN=db2 \
+			-addext subjectAltName=DNS:db1,DNS:db2 -out cert.pem
+		tally reload'
 	raises TallyCertificateExpiring db2
 	on db2 tally status | grep 'certificate on db2'
 	unnoticed runbook db2 renew
