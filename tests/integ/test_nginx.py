@@ -93,18 +93,26 @@ def test_a_watch_is_not_buffered(site):
         assert next(x for x in map(json.loads, watch) if x["op"] != "progress")["key"] == "watched"
 
 
-def test_one_revert_undoes_an_edit_that_was_spread_over_the_nodes(site):
-    client, node = site.client(), site.cluster[1]
-    names = [f"spread/{n}" for n in range(6)]
-    for name in names:
-        client.post("set", {"key": name, "value": "x"})
-    assert len(set(re.findall(r"key:\S+", node.tally("history", "spread", "--all").out))) > 1
-    edit = node.tally("history", "spread").out.splitlines()[-1].split()[0]
-    assert "6 removed" in node.tally("revert", "spread", edit, "--yes").out
 def test_a_range_reaches_the_node(site):
     site.cluster[1].tally("set", "/blobs/range", "abc")
     assert run("curl", "-s", "--cacert", site.ca, "-H", f"Authorization: {site.key}", "-r", "1-1",
                f"{site.url}/db/api/v1/blob/get?key=range").out == "b"
+
+
+def test_one_revert_undoes_an_edit_that_was_spread_over_the_nodes(site):
+    client, node = site.client(), site.cluster[1]
+
+    def write_burst():
+        """Return its directory, unless a pause may have ended the edit."""
+        began = time.monotonic()
+        for n in range(6):
+            client.post("set", {"key": f"spread{began}/{n}", "value": "x"})
+        return time.monotonic() - began < 1 and f"spread{began}"
+
+    directory = wait_for(write_burst, "six writes within a second")
+    assert len(set(re.findall(r"key:\S+", node.tally("history", directory, "--all").out))) > 1
+    edit = node.tally("history", directory).out.splitlines()[-1].split()[0]
+    assert "6 removed" in node.tally("revert", directory, edit, "--yes").out
 
 
 def test_a_hung_node_is_avoided_before_clients_give_up(sandbox, site):
