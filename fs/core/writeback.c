@@ -257,6 +257,22 @@ static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
+/* Like commit_or_discard(), for a file that c may have nothing to do with. */
+static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
+{
+	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
+	bool is_of_other_job;
+
+	if (err)
+		return err;
+	is_of_other_job = n->deferred.job && n->deferred.job != c->fence.job;
+	err = writeback_settle(fs, c, n);
+	inode_end_io(n);
+	/* Any user can write under a lost job. The file's descriptors report
+	 * that refusal, which must not fail every unlock on the mount. */
+	return err == TALLY_ESESSION && is_of_other_job ? 0 : err;
+}
+
 static int sync_selected(
     struct fs *fs, struct caller *c, select_fn *is_selected)
 {
@@ -264,7 +280,7 @@ static int sync_selected(
 	int first = 0;
 
 	for (struct inode **p = all; *p; p++) {
-		int err = commit_or_discard(fs, c, *p);
+		int err = sync_other_file(fs, c, *p);
 
 		first = first ? first : err;
 		inode_put(fs->inodes, *p);

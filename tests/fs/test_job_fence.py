@@ -184,3 +184,27 @@ def test_a_restart_of_the_mount_is_reported(mount):
     assert job(mount, "true", 0).err == ""
     script = f"kill -9 {mount.worker}; until sync {mount}; do sleep 0.1; done"
     assert f"{mount} are not fenced: it has restarted" in job(mount, script, 0).err
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+def test_an_unlock_reports_the_loss_of_its_own_job_only(here, is_own):
+    """Otherwise any user could make every transaction of another's database fail."""
+    put(f"{here}/blobs/refused", b"next")
+
+    def unlock_beside_a_lost_job():
+        parents_group = os.getpgrp()
+        lock = os.open(f"{here}/keys/database", os.O_RDONLY | os.O_CREAT)
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        os.setpgrp()
+        os.getxattr(here, "system.tally.begin.1.default")
+        fd = os.open(f"{here}/blobs/refused", os.O_WRONLY)
+        os.write(fd, b"stale")
+        if is_own:
+            fails(errno.ENOLCK, fcntl.flock, lock, fcntl.LOCK_UN)
+        else:
+            os.setpgid(0, parents_group)
+            fcntl.flock(lock, fcntl.LOCK_UN)
+        fails(errno.ENOLCK, os.close, fd)
+
+    join(fork(unlock_beside_a_lost_job))
+    assert here.stored("blobs", "refused") == b"next"
