@@ -594,6 +594,9 @@ static int main_status(const struct daemon *d, int err)
 
 static void on_format_raised(struct proposal *p)
 {
+	struct host *h = p->arg;
+
+	h->is_selecting_format = false;
 	if (p->err)
 		tally_log(TALLY_LOG_WARN,
 		    "cannot select the newest log format; run "
@@ -612,6 +615,8 @@ static void main_raise_format(struct daemon *d)
 	struct proposal *p = tally_new(struct proposal);
 
 	scheduler_expect_format(d->host, op.format.version);
+	d->host->is_selecting_format = true;
+	p->arg = d->host;
 	p->direct = true;
 	p->on_done = on_format_raised;
 	if (host_propose(d->host, &op, p))

@@ -370,3 +370,12 @@ def test_nosymfollow_is_refused_where_it_cannot_be_set(sandbox, site):
     mount = users_mount(sandbox, site[1].admit_all_users(), "nosymfollow").launch()
     assert mount.wait() == 1
     assert "needs root" in mount.log() and not mount.is_mounted()
+
+
+def test_a_new_cluster_accepts_an_owner_as_soon_as_it_is_ready(sandbox):
+    for attempt in range(6):
+        node = Node(sandbox, f"new{attempt}").launch()
+        # A pause between the requests would hide the interval.
+        wait_for(lambda: any(node.is_ready() for _ in range(1000)), "the new cluster")
+        assert node.api.post("admin/api/create", {"key_name": "app", "owner": APP})["key"]
+        node.stop()
