@@ -542,6 +542,15 @@ struct cmd_fence propose_fence(const struct request *r)
 	return fence;
 }
 
+struct cmd_fence propose_admin_fence(const struct request *r)
+{
+	struct apply *apply = r->host->parts.apply;
+
+	if (!apply || apply_log_format(apply) < CMD_VERSION_ADMIN_FENCES)
+		return (struct cmd_fence){0};
+	return r->headers.fence;
+}
+
 struct tally_bytes propose_idempotency_key(struct request *r)
 {
 	const struct common_args *a = &r->args.common;

@@ -187,7 +187,9 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 		request->idempotency = c->id;
 		request->fence = cli_getenv("TALLY_FENCE");
 	}
-	if (strcmp(op->name, "restore") == 0)
+	if (strcmp(op->name, "restore") == 0 ||
+	    strcmp(op->name, "tenant_clear") == 0 ||
+	    strcmp(op->name, "tenant_delete") == 0)
 		request->fence = cli_getenv("TALLY_FENCE");
 	if (!request->interrupted && c->wait_ms) {
 		request->interrupted =

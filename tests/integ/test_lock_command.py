@@ -281,3 +281,16 @@ def test_a_restore_is_fenced(sandbox, node):
             assert node.api.get("get?key=a")["data"] == "new"
             node.tally("lock", "job", "--", "tally", *restore)
             assert node.api.get("get?key=a")["data"] == "old"
+
+
+@pytest.mark.parametrize("command", ["clear default", "clear shop", "tenant delete shop"])
+def test_the_removal_of_a_tenants_data_is_fenced(node, command):
+    words = *command.split(), "--yes"
+    tenant = words[-2]
+    node.tally("tenant", "create", "shop")
+    node.tally("-t", tenant, "set", "a", "next")
+    lost = node.tally("lock", "job", "printenv", "TALLY_FENCE").out.strip()
+    assert "fenced" in node.tally(*words, env={"TALLY_FENCE": lost}, status=1).err
+    assert node.tally("-t", tenant, "get", "a").out.strip() == "next"
+    node.tally("lock", "job", "--", "tally", *words)
+    node.tally("-t", tenant, "get", "a", status=1)

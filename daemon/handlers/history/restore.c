@@ -148,8 +148,7 @@ int handle_restore(struct request *r, const struct restore_args *a)
 
 	undo_init(u, r, CMD_RESTORE);
 	u->cmd.caller.flags = 0;
-	if (apply_log_format(r->host->parts.apply) >= CMD_VERSION_ADMIN_FENCES)
-		u->cmd.fence = r->headers.fence;
+	u->cmd.fence = propose_admin_fence(r);
 	u->cmd.undo.policy = a->skip_conflicts ? UNDO_SKIP : UNDO_REFUSE;
 	u->is_dry_run = a->dry_run;
 	u->saved_name = a->has_saved ? a->saved : NULL;
