@@ -151,8 +151,9 @@ invite ops renamed --client app --backups
 invite ops next --client ops --backups
 run ops 'sed -i "1i TALLY_URL=http://127.0.0.1:1" /etc/tally/client.conf # a later line overrides it
 	mkdir outage; printf "#!/bin/sh\n[ \$1 != lock ] && /usr/bin/tally \"\$@\"\n" >outage/tally
-	chmod +x outage/tally'
+	chmod +x outage/tally; mkdir full; ln -s /bin/false full/sync'
 refusals ops <<'END'
+cannot write to /etc/tally|PATH=/root/full:$PATH tallyfs-setup /srv/tally <next
 cannot list the locks|PATH=/root/outage:$PATH tallyfs-setup /srv/tally <next
 cannot take backups|tallyfs-setup /srv/tally <weaker
 another name|tallyfs-setup /srv/app <renamed
