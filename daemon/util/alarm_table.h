@@ -2,7 +2,8 @@
  *
  * Every kind of alarm: X(id, public name, next step for the operator). An alarm
  * on any member makes the verdict `degraded`, unless its row ends with another
- * .impact (alarm.h). tallyd(8) documents them.
+ * .impact (alarm.h). tallyd(8) documents them. Every member shows the alarms of
+ * the others, so a next step says "that node".
  */
 /* clang-format off */
 X(DISK_FULL, "disk_full", "free disk space on that node, or enlarge its disk")
@@ -13,15 +14,15 @@ X(UNREACHABLE, "unreachable", "start the node or fix the network; if it is perma
 X(PEER_UNREACHABLE, "peer_unreachable", "check the firewall and the advertised address")
 X(LAGGING, "lagging", "check the node's disk, load and network, or raise max_lag_ms")
 X(COPYING, "copying", "wait for the snapshot transfer to finish")
-X(TOO_OLD, "too_old", "upgrade tallyd on this node")
+X(TOO_OLD, "too_old", "upgrade tallyd on that node")
 X(JOIN_STUCK, "join_stuck", "check the node's log, and that it and the leader can connect to each other")
 X(REMOVED, "removed", "stop the node; it can join again with `tallyd-setup join --force`, or with a new data directory and --join")
 X(CLONE, "clone", "stop the copy; a new node needs `tallyd-setup join --force`, or a new data directory and --join")
 X(OTHER_CLUSTER, "other_cluster", "stop the cluster that is obsolete, or run `tally member remove` there")
 X(OTHER_SECRET, "other_secret", "compare the secret on all members; copy DATA_DIR/secret from the majority to the node that differs, and restart it")
-X(KEYS_REFUSED, "keys_refused", "restore this node's contact with a majority; its other alarms show the cause", .impact = ALARM_HARMLESS)
-X(CERTIFICATE, "certificate", "run `tallyd-setup renew` on this node; or, with a certificate of your own, first make every client trust the new one, then replace tls.cert and tls.key, and run `tally reload`")
-X(SUPERSEDED, "superseded", "back up what was written to this node, then start it with a new data directory to join the older cluster")
+X(KEYS_REFUSED, "keys_refused", "restore that node's contact with a majority; its other alarms show the cause", .impact = ALARM_HARMLESS)
+X(CERTIFICATE, "certificate", "run `tallyd-setup renew` on that node; or, with a certificate of your own, first make every client trust the new one, then replace tls.cert and tls.key, and run `tally reload`")
+X(SUPERSEDED, "superseded", "back up what was written to that node, then start it with a new data directory to join the older cluster")
 X(CLOCK_SKEW, "clock_skew", "synchronize the clocks with NTP")
 X(DIVERGED, "diverged", "check the node's log and hardware")
 X(LOST_WRITES, "lost_writes", "put back the current disks of the other nodes and restart all; or, to continue from the stopped node, back up the cluster, stop all nodes and run `tally recover` there; or, to give up its writes, start it with an empty data directory and --join")
@@ -31,7 +32,7 @@ X(STORE_DELETED, "store_deleted", "do not stop tallyd, which holds the only copy
 X(REPAIRED, "repaired", "check the node's disk; then remove the named directory from its data directory to clear this alarm")
 X(CHUNK_MISSING, "chunk_missing", "wait while the node fetches them; if the number does not fall, check its log and its free space", .impact = ALARM_DEGRADES_VOTER)
 X(CHUNK_LOST, "chunk_lost", "start any member that is down; otherwise restore from a backup, upload again or delete the blobs that `tally blob lost` lists")
-X(BLOB_DIR, "blob_dir", "mount this node's volume for blobs; if it is permanently lost and no member can refill it, remove the file blobs-claim from the data directory")
+X(BLOB_DIR, "blob_dir", "mount that node's volume for blobs; if it is permanently lost and no member can refill it, remove the file blobs-claim from the data directory")
 X(BLOB_DISK_FULL, "blob_disk_full", "free or add space on that node's disk for blobs; or delete blobs, release them with `tally history purge PATH`, and run `tally gc`")
 X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same blobs.key_file; keys and cached blobs remain available")
 X(BUCKET_SHARED, "bucket_shared", "stop the copy; once its blobs are not needed, delete the objects below CLUSTER_ID/positions/ in blobs.s3")
@@ -44,8 +45,8 @@ X(COMPACTING, "compacting", "wait for the compaction to finish", .impact = ALARM
 X(AUDIT_OVERRUN, "audit_overrun", "check what the named client does; if it is legitimate, raise audit.max_bytes, or collect the trail and lower audit.min_age", .impact = ALARM_HARMLESS)
 X(SECRET_ROTATION, "secret_rotation", "start or remove the member, or run `tally rotate-secret --emergency`")
 X(BACKUP_CORRUPT, "backup_corrupt", "take a new backup, then run `tally backup delete` on the corrupt one")
-X(VERIFY_FAILED, "verify_failed", "supply its key or repair it and verify it again, or run `tally backup delete`, on this node")
-X(DRILL_FAILED, "drill_failed", "fix the cause or take a new backup, then run `tally backup drill` on this node again")
+X(VERIFY_FAILED, "verify_failed", "supply its key or repair it and verify it again, or run `tally backup delete`, on that node")
+X(DRILL_FAILED, "drill_failed", "fix the cause or take a new backup, then run `tally backup drill` on that node again")
 X(BACKUP_FAILED, "backup_failed", "fix the cause; the scheduled backup is retried every minute")
 X(BACKUP_LOST, "backup_lost", "put the backups back; or find out what removed them, and take a new backup or run `tally backup accept`")
 X(BACKUP_OVERDUE, "backup_overdue", "run `tally backup create`, and check backup.schedule or the job that takes backups")

@@ -11,6 +11,7 @@ import struct
 from pathlib import Path
 
 import pytest
+import tallyfs
 from tallytest import RAW, Client, Node, refused, require, run, tally, wait_for
 
 
@@ -208,6 +209,10 @@ def test_clients_skip_a_node_with_an_expired_certificate_or_without_tls(sandbox,
     assert node.tally("get", "a").out == "2"
     result = remote(node, "-u", f"{old.url()},{old.url()}", "get", "a", status=1)
     assert "certificate has expired; renew" in result.err
+    python = tallyfs.Client(old.url(), ca_file=str(pem))
+    pytest.raises(tallyfs.Denied, python.get, "a").match("has expired.*; renew")
+    # Every member shows this advice, so it must not refer to the reader's node.
+    assert "renew` on that node" in old.tally("--json", "status", status=None).out
     # The certificate is blamed, although another node is down.
     wait_for(lambda: "certificate has expired" in remote(
         node, "-u", f"{old.url()},https://127.0.0.1:1", "get", "a", status=None).err)

@@ -496,6 +496,14 @@ def _open_node(node: _Node, timeout: float) -> tuple[socket.socket, Any]:
     raise failure
 
 
+def _tls_advice(error: ssl.SSLCertVerificationError) -> str:
+    if error.verify_code in (9, 10):  # X509_V_ERR_CERT_NOT_YET_VALID, CERT_HAS_EXPIRED
+        return "renew the certificate, or correct this host's clock"
+    if error.verify_code in (62, 64):  # X509_V_ERR_HOSTNAME_MISMATCH, IP_ADDRESS_MISMATCH
+        return "use a name that the certificate has"
+    return "check TALLY_CA"
+
+
 def _is_reachable(node: _Node, timeout: float) -> bool:
     """Whether its host accepts or refuses a connection in time."""
     try:
@@ -974,7 +982,7 @@ class _Cluster:
             except ssl.SSLCertVerificationError as cause:
                 denying.add(node)
                 kind = Denied if len(denying) == len(self.nodes) else Unavailable
-                error = kind(f"{node.address}: {cause}; check TALLY_CA", "TALLY_EAUTH")
+                error = kind(f"{node.address}: {cause}; {_tls_advice(cause)}", "TALLY_EAUTH")
             except PermissionError as cause:
                 denying.add(node)
                 kind = Denied if len(denying) == len(self.nodes) else Unavailable
