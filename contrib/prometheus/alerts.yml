@@ -323,7 +323,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A backup, verification or restore drill failed on {{ $labels.instance }}
-          description: tally logs shows the cause.
+          description: journalctl -u tallyd -p err shows the cause.
           runbook: doc/OPERATIONS.md#tallybackupfailed
 
       - alert: TallyRecoveryAtRisk
