@@ -156,7 +156,7 @@ refusals ops <<'END'
 cannot write to /etc/tally|PATH=/root/full:$PATH tallyfs-setup /srv/tally <next
 cannot list the locks|PATH=/root/outage:$PATH tallyfs-setup /srv/tally <next
 cannot take backups|tallyfs-setup /srv/tally <weaker
-another name|tallyfs-setup /srv/app <renamed
+was revoked, has another name|tallyfs-setup /srv/app <renamed
 the new one .*owner=1:1|tallyfs-setup /srv/tally <owned
 key revoke [0-9a-f]|tallyfs-setup /root <next
 would lose these locks|flock /srv/tally/keys/job tallyfs-setup /srv/tally <next
