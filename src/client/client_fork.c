@@ -128,9 +128,11 @@ static void in_child(void)
 
 static void shared_init(void)
 {
+	int err;
+
 	tally_cond_init(&changed);
-	if (pthread_atfork(before_fork, in_parent, in_child))
-		tally_assert(!"out of memory");
+	err = pthread_atfork(before_fork, in_parent, in_child);
+	tally_assert(err == 0); /* It fails only without memory. */
 }
 
 void tally_shared_init(void)
