@@ -129,7 +129,8 @@ def test_byte_ranges(api):
     assert api.get("lock?key=l/r")["locks"] == []
 
 
-def test_an_api_key_reaches_only_its_own_removed_files(sandbox):
+@pytest.mark.parametrize("options, private", [([], 200), (["--owner", "7"], 403)])
+def test_an_api_key_reaches_only_its_own_removed_files(sandbox, options, private):
     node = Node(sandbox, "keyed", "--listen-public", f"127.0.0.1:{sandbox.free_port()}").start()
     node.api.post("admin/tenant/create", {"tenant": "other"})
     cases = [  # the tenant, the first name, what happens to the file, and the status
@@ -141,8 +142,13 @@ def test_an_api_key_reaches_only_its_own_removed_files(sandbox):
         ("default", "app/f", "mv app/f f; delete f", 403),
         ("default", "app/g", "link app/g g; delete app/g", 403),
         ("default", "app/h/i", "mv app/h h; delete h/i", 403),
+        ("default", "app/j/k", "chmod 700 app/j; delete app/j/k", private),
+        ("default", "app/l", "set new x; chmod 600 new; mv new app/l", private),
+        ("default", "app/m", "set new x; chmod 604 new; mv new app/m", 200),
+        ("default", "app/n", "set new x; chmod 602 new; mv new app/n", 200),
+        ("default", "app/o/p", "delete app/o/p; set new x; mv new app/o", 200),
     ]
-    with Client(node.url(), key=node.create_key("--prefix", "app/")) as client:
+    with Client(node.url(), key=node.create_key("--prefix", "app/", *options)) as client:
         session = client.post("lock/open", {"ttl": 300})["session"]
         for tenant, name, commands, status in cases:
             node.tally("-t", tenant, "set", name, "x")

@@ -224,6 +224,15 @@ static int find_last_change(
 	return err;
 }
 
+/* The mode of a removed file is unknown, so those of its directories and of its
+ * replacement decide. */
+static int check_last_modes(struct request *r, struct tally_bytes path)
+{
+	int err = request_access(r, path, QUERY_READ);
+
+	return err == TALLY_EACCES ? request_access(r, path, QUERY_WRITE) : err;
+}
+
 /* Check that the file has no name, and that its last one was within the API
  * key's reach. Only the change feed still knows that. */
 static int check_last_path(struct request *r)
@@ -241,7 +250,7 @@ static int check_last_path(struct request *r)
 	if (!err && last.tenant == r->view.scope.tenant &&
 	    last.space == r->space &&
 	    tally_bytes_starts(last.path, r->client.caller.prefix))
-		return 0;
+		return check_last_modes(r, last.path);
 	return request_fail(r, TALLY_EPERM,
 	    "an API key must name the file with \"path\" or \"at\", unless it "
 	    "was removed recently; open the file again");
