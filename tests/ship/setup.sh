@@ -137,6 +137,11 @@ run ops 'tallyfs-setup /srv/tally <client'
 expect "$before" state ops
 expect hello on ops runuser -u daemon cat /srv/tally/keys/greeting
 
+step "nothing can be written below a stopped mount"
+on ops systemctl stop tallyfs@srv-tally
+refused 1 'not permitted' on ops mkdir /srv/tally/keys
+run ops 'tallyfs-setup /srv/tally <client'
+
 step "the unit's restrictions allow nosymfollow"
 run ops 'mkdir /srv/safe /etc/systemd/system/tallyfs@srv-safe.service.d; cd /etc/systemd/system
 	printf "[Service]\nEnvironment=TALLYFS_OPTIONS=-onosymfollow\n" >tallyfs@srv-safe.service.d/o.conf
