@@ -299,7 +299,7 @@ static bool session_is_refusal(int err)
 	       err == TALLY_EPERM || err == TALLY_EINVAL ||
 	       err == TALLY_ERATE || err == TALLY_EBUSY ||
 	       err == TALLY_ENOMEM || err == TALLY_EMETHOD ||
-	       err == TALLY_EAUTH;
+	       err == TALLY_EAUTH || err == TALLY_EACCES;
 }
 
 /* Undoing a non-blocking request unlocks its range, including any part that the

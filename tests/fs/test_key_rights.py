@@ -2,6 +2,7 @@
 """What API keys with `backups` or an owner can and cannot do on a host without a node: over TLS
 to a follower's public listener. See "The threat model" in doc/dev/TESTING.md."""
 import base64
+import fcntl
 import gzip
 import itertools
 import os
@@ -12,6 +13,7 @@ import shutil
 import pytest
 
 from tallytest import SOURCE, Client, Node, refused, require, run, tally, wait_for
+from tallytest.files import opened
 from tallytest.mount import Mount, allow_mounts_by_users, tls_cluster
 
 pytestmark = pytest.mark.root
@@ -250,6 +252,19 @@ def test_a_hash_grants_nothing_to_a_key_with_other_rights(site, writer, reader):
         second.get(f"blob/chunk?hash={digest}&length=1", fails="EACCES")
         second.post(f"blob/patch?hash={digest}&size=4", fails="EACCES")
         second.post("blob/retain", bytes.fromhex(digest), fails="EACCES")
+
+
+@pytest.mark.parametrize("change", ["chmod 600 locked", "mv private locked"])
+def test_a_refused_lock_leaves_the_earlier_one(sandbox, site, change):
+    host = Host(sandbox, site, "--owner", str(APP))
+    for name, mode in ("locked", "644"), ("private", "600"):
+        host.node.tally("set", name, "x")
+        host.node.tally("chmod", mode, name)
+    with opened(f"{host.mount}/keys/locked", os.O_RDONLY) as fd:
+        fcntl.lockf(fd, fcntl.LOCK_SH, 1)
+        host.node.tally(*change.split())
+        pytest.raises(OSError, fcntl.lockf, fd, fcntl.LOCK_SH | fcntl.LOCK_NB, 2)
+        assert "lock lost" not in host.mount.log()
 
 
 def test_only_the_prefix_can_be_created_in_a_top_directory(sandbox, node):

@@ -156,4 +156,5 @@ def test_an_api_key_reaches_only_its_own_removed_files(sandbox, options, private
             for command in commands.split(";"):
                 node.tally("-t", tenant, *command.split())
             for method in "GET", "POST":
-                client.expect(status, method, f"fs/lock?session={session}&ino={ino}")
+                response = client.expect(status, method, f"fs/lock?session={session}&ino={ino}")
+                assert status == 200 or response.json["code"] == "TALLY_EPERM"

@@ -224,13 +224,23 @@ static int find_last_change(
 	return err;
 }
 
+static int refuse_bare_inode(struct request *r)
+{
+	return request_fail(r, TALLY_EPERM,
+	    "an API key must name the file with \"path\" or \"at\", unless it "
+	    "was removed recently; open the file again");
+}
+
 /* The mode of a removed file is unknown, so those of its directories and of its
  * replacement decide. */
 static int check_last_modes(struct request *r, struct tally_bytes path)
 {
 	int err = request_access(r, path, QUERY_READ);
 
-	return err == TALLY_EACCES ? request_access(r, path, QUERY_WRITE) : err;
+	if (err == TALLY_EACCES)
+		err = request_access(r, path, QUERY_WRITE);
+	/* From fcntl(2), EACCES would mean that the file is locked. */
+	return err == TALLY_EACCES ? refuse_bare_inode(r) : err;
 }
 
 /* Check that the file has no name, and that its last one was within the API
@@ -251,9 +261,7 @@ static int check_last_path(struct request *r)
 	    last.space == r->space &&
 	    tally_bytes_starts(last.path, r->client.caller.prefix))
 		return check_last_modes(r, last.path);
-	return request_fail(r, TALLY_EPERM,
-	    "an API key must name the file with \"path\" or \"at\", unless it "
-	    "was removed recently; open the file again");
+	return refuse_bare_inode(r);
 }
 
 static int need_session(struct request *r, const struct fs_lock_args *a)
