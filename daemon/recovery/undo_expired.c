@@ -331,9 +331,10 @@ int expired_check_removal(
 	struct history_change c;
 	int err = history_window(r->txn, tenant, &w);
 
-	if (!err)
-		err = history_change_seek(
-		    r->txn, tenant, (struct history_id){revision, 0}, &c);
+	if (err)
+		return err;
+	err = history_change_seek(
+	    r->txn, tenant, (struct history_id){revision, 0}, &c);
 	if (err || c.command != CMD_DELETE ||
 	    c.time_ns - w.account.floor_ns > NS_PER_S)
 		return err;

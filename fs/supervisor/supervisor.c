@@ -418,7 +418,8 @@ void supervisor_resume(struct fuse_session *se)
 static uint32_t supervisor_find_inode(uint32_t from, bool is_used)
 {
 	const uint32_t end = state.shared->ninodes;
-	const bool *p = memchr(supervisor_used + from, is_used, end - from);
+	const bool *p =
+	    memchr(supervisor_used + from, is_used ? 1 : 0, end - from);
 
 	return p ? (uint32_t)(p - supervisor_used) : end;
 }

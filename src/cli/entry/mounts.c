@@ -127,7 +127,9 @@ static _Noreturn void query_main(
 	(void)close(STDOUT_FILENO);
 	(void)close(STDERR_FILENO);
 	fn(m, subject, &result);
-	_exit(write(MOUNTS_RESULT_FD, &result, sizeof(result)) < 0);
+	if (write(MOUNTS_RESULT_FD, &result, sizeof(result)) < 0)
+		_exit(1);
+	_exit(0);
 }
 
 /* Returns 0 once fd is readable, or else EINTR or ETIMEDOUT. fd may be -1. */
