@@ -213,7 +213,8 @@ def check_activity(system, workers, faults):
     counts = {**faults, **{worker.name: worker.steps for worker in workers},
               **{name: int(n1.metric(name)) for name in ACTIVITY}}
     counts["snapshots installed"] = system.cluster[2].log().count("snapshot installed")
-    counts["revisions before the oldest backup"] = system.backups()[0]["revision"] - system.revision
+    # The first backup of the day is retained.
+    counts["revisions before the second backup"] = system.backups()[1]["revision"] - system.revision
     counts["revisions before the archive"] = (
         n1.api.get("archive/ranges")["ranges"][0]["first_revision"] - system.revision)
     print("activity:", ", ".join(f"{name}={count}" for name, count in counts.items()))
