@@ -50,6 +50,16 @@ test_a_test_that_hangs_is_ended() {
 	expect_match '] FAIL: hang.sh .*time limit'
 }
 
+# Another process may by now have the ID of a test that has finished.
+test_an_interruption_signals_only_running_tests() {
+	echo 'exit 0' >pass.sh
+	echo 'kill $(ps -o ppid= $(ps -o ppid= $PPID)); sleep 600' >interrupt.sh
+	printf '%s\n' '#!/bin/sh' 'echo $# >signalled; kill "$@"' >"$work/kill"
+	chmod +x "$work/kill"
+	expect_status 1 env TEST_JOBS=1 PATH="$work:$PATH" "$run" pass.sh interrupt.sh pass.sh
+	expect_equal "$(cat signalled)" 1
+}
+
 # A finding counts even if the test ignores the process's output and status.
 test_a_sanitizer_finding_fails_the_test() {
 	echo 'int main(int n, char **v) { return n + 2147483647; }' >overflow.c
