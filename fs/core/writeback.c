@@ -257,20 +257,29 @@ static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
+static bool is_callers_change(
+    const struct inode_deferred *d, const struct caller *c)
+{
+	/* A job may switch users, and a user may run several jobs. */
+	if (d->job)
+		return d->job == c->fence.job;
+	return d->uid == c->uid || d->opener == c->uid;
+}
+
 /* Like commit_or_discard(), for a file that c may have nothing to do with. */
 static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 {
 	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
-	bool is_of_other_job;
+	bool is_own;
 
 	if (err)
 		return err;
-	is_of_other_job = n->deferred.job && n->deferred.job != c->fence.job;
+	is_own = is_callers_change(&n->deferred, c);
 	err = writeback_settle(fs, c, n);
 	inode_end_io(n);
-	/* Any user can write under a lost job. The file's descriptors report
-	 * that refusal, which must not fail every unlock on the mount. */
-	return err == TALLY_ESESSION && is_of_other_job ? 0 : err;
+	/* Any user can make a commit fail. The file's descriptors report that,
+	 * and it must not fail every unlock on the mount. */
+	return is_own ? err : 0;
 }
 
 static int sync_selected(

@@ -58,8 +58,8 @@ int writeback_sync(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Before an unlock, commit n and every change that was made under a lock.
  * Changes that cannot be stored now are discarded, because they must not
- * overwrite those of the next holder. Returns the first error, except for the
- * refusal of another job's changes to another file. */
+ * overwrite those of the next holder. Returns the first failure to store n or
+ * the changes of c's job or, outside jobs, of c's user. */
 int writeback_sync_locked(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* The same for the changes that were made under the job c->fence.job: all of

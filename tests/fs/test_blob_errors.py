@@ -2,13 +2,15 @@
 """A failure to store a blob is reported, is final, and destroys nothing else."""
 import contextlib
 import errno
+import fcntl
 import glob
 import os
 
 import pytest
 
-from tallytest.files import (APPEND, CREATE, cat, exchange, fails, fork, is_running, join, opened,
-                             put)
+from tallytest.files import (APPEND, CREATE, NOBODY, cat, exchange, fails, fork, is_running, join,
+                             opened, outcome, put)
+from tallytest.mount import Mount
 
 
 @pytest.fixture(autouse=True)
@@ -67,6 +69,38 @@ def test_data_reported_as_failed_is_never_stored(here):
         fails(errno.EDQUOT, os.close, fd)
         assert cat("final") == b"old"
         assert here.stored("blobs", "final") == b"old"
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("unlocker", [0, NOBODY])
+@pytest.mark.parametrize("opener, writer", [(0, 0), (0, NOBODY), (NOBODY, NOBODY), (7, 7)])
+def test_an_unlock_reports_the_failed_writes_of_its_own_user_only(sandbox, node, unlocker, opener,
+                                                                  writer):
+    """Otherwise any user could make the transactions of another's database fail."""
+    mount = Mount(sandbox, node, "shared", "allow_other").start()
+    put(f"{mount}/blobs/shared", b"old")
+    os.chmod(f"{mount}/blobs/shared", 0o666)
+    directory = os.open(f"{mount}/blobs", os.O_PATH)
+    lock = os.open(f"{mount}/keys/database", os.O_RDONLY | os.O_CREAT)
+
+    @contextlib.contextmanager
+    def acting_as(uid):
+        os.seteuid(uid)
+        try:
+            yield
+        finally:
+            os.seteuid(0)
+
+    fcntl.flock(lock, fcntl.LOCK_EX)  # root's lock covers every user
+    with acting_as(opener):
+        fd = os.open("shared", os.O_WRONLY, dir_fd=directory)
+    with acting_as(writer):
+        os.write(fd, b"longer than before")
+    with mount.quota_reached(), acting_as(unlocker):
+        result = outcome(fcntl.flock, lock, fcntl.LOCK_UN)
+    assert result == ("EDQUOT" if unlocker in (opener, writer) else None)
+    fails(errno.EDQUOT, os.close, fd)
+    assert mount.stored("blobs", "shared") == b"old"
 
 
 def test_log_continues_after_a_failure(here):
