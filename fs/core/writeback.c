@@ -207,6 +207,11 @@ static bool is_under_lock(const struct inode_deferred *d, const void *arg)
 	return d->session != 0;
 }
 
+static bool is_of_user(const struct inode_deferred *d, uint32_t uid)
+{
+	return d->uid == uid || d->opener == uid;
+}
+
 static bool is_of_own_job(const struct inode_deferred *d, const void *caller)
 {
 	const struct caller *c = caller;
@@ -214,7 +219,7 @@ static bool is_of_own_job(const struct inode_deferred *d, const void *caller)
 	if (d->job != c->fence.job)
 		return false;
 	/* Any user can name a session, but must not publish half of a file. */
-	return c->uid == 0 || c->uid == d->uid || c->uid == d->opener;
+	return c->uid == 0 || is_of_user(d, c->uid);
 }
 
 /* Return a NULL-terminated array of references to the selected inodes. */
@@ -257,15 +262,6 @@ static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-static bool is_callers_change(
-    const struct inode_deferred *d, const struct caller *c)
-{
-	/* A job may switch users, and a user may run several jobs. */
-	if (d->job)
-		return d->job == c->fence.job;
-	return d->uid == c->uid || d->opener == c->uid;
-}
-
 /* Like commit_or_discard(), for a file that c may have nothing to do with. */
 static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 {
@@ -274,22 +270,27 @@ static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (err)
 		return err;
-	is_own = is_callers_change(&n->deferred, c);
+	is_own = is_of_user(&n->deferred, c->uid);
 	err = writeback_settle(fs, c, n);
 	inode_end_io(n);
+	/* The changes remain, so the lock must not be converted yet. */
+	if (err == TALLY_EINTR)
+		return err;
 	/* Any user can make a commit fail. The file's descriptors report that,
 	 * and it must not fail every unlock on the mount. */
 	return is_own ? err : 0;
 }
 
+typedef int sync_fn(struct fs *fs, struct caller *c, struct inode *n);
+
 static int sync_selected(
-    struct fs *fs, struct caller *c, select_fn *is_selected)
+    struct fs *fs, struct caller *c, select_fn *is_selected, sync_fn *sync_one)
 {
 	struct inode **all = collect(fs->writeback, is_selected, c);
 	int first = 0;
 
 	for (struct inode **p = all; *p; p++) {
-		int err = sync_other_file(fs, c, *p);
+		int err = sync_one(fs, c, *p);
 
 		first = first ? first : err;
 		inode_put(fs->inodes, *p);
@@ -301,14 +302,14 @@ static int sync_selected(
 int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n)
 {
 	const int first = commit_or_discard(fs, c, n);
-	const int err = sync_selected(fs, c, is_under_lock);
+	const int err = sync_selected(fs, c, is_under_lock, sync_other_file);
 
 	return first ? first : err;
 }
 
 int writeback_sync_job(struct fs *fs, struct caller *c)
 {
-	return sync_selected(fs, c, is_of_own_job);
+	return sync_selected(fs, c, is_of_own_job, commit_or_discard);
 }
 
 static void commit_due(struct writeback *w, tally_msec due_ms)

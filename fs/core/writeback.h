@@ -59,11 +59,12 @@ int writeback_sync(
 /* Before an unlock, commit n and every change that was made under a lock.
  * Changes that cannot be stored now are discarded, because they must not
  * overwrite those of the next holder. Returns the first failure to store n or
- * the changes of c's job or, outside jobs, of c's user. */
+ * the changes of c's user. */
 int writeback_sync_locked(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* The same for the changes that were made under the job c->fence.job: all of
- * them if c is root, and otherwise those of c's user. */
+ * them if c is root, and otherwise those of c's user. Returns the first error.
+ */
 int writeback_sync_job(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
 
 /* Log and count a failure that no system call can return, and record it in

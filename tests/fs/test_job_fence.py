@@ -186,23 +186,29 @@ def test_a_restart_of_the_mount_is_reported(mount):
     assert f"{mount} are not fenced: it has restarted" in job(mount, script, 0).err
 
 
-@pytest.mark.parametrize("is_own", [False, True])
-def test_an_unlock_reports_the_loss_of_its_own_job_only(here, is_own):
+@needs_root
+@pytest.mark.parametrize("is_in_job", [False, True])
+@pytest.mark.parametrize("user", [0, NOBODY])
+def test_an_unlock_reports_the_lost_job_of_its_own_user_only(here, user, is_in_job):
     """Otherwise any user could make every transaction of another's database fail."""
     put(f"{here}/blobs/refused", b"next")
+    os.chmod(f"{here}/blobs/refused", 0o666)
 
     def unlock_beside_a_lost_job():
         parents_group = os.getpgrp()
         lock = os.open(f"{here}/keys/database", os.O_RDONLY | os.O_CREAT)
         fcntl.flock(lock, fcntl.LOCK_EX)
         os.setpgrp()
+        os.seteuid(user)
         os.getxattr(here, "system.tally.begin.1.default")
         fd = os.open(f"{here}/blobs/refused", os.O_WRONLY)
         os.write(fd, b"stale")
-        if is_own:
+        os.seteuid(0)
+        if not is_in_job:
+            os.setpgid(0, parents_group)
+        if user == 0:
             fails(errno.ENOLCK, fcntl.flock, lock, fcntl.LOCK_UN)
         else:
-            os.setpgid(0, parents_group)
             fcntl.flock(lock, fcntl.LOCK_UN)
         fails(errno.ENOLCK, os.close, fd)
 
