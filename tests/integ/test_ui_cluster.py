@@ -265,7 +265,7 @@ def test_phone_width(sandbox, site, page):
     site.tally("publish", "phone", "z" * 200)
     site.tally("mirror", "phone", sandbox.dir / "live", "--once")
     for address, text in (("overview", "db3"), ("keys?dir=phone", "a-rather"),
-                          ("changes", "a-rather"), ("topics?topic=phone", "zzz"),
+                          ("changes?path=phone", "a-rather"), ("topics?topic=phone", "zzz"),
                           ("rollouts?prefix=phone", "Pause"), ("backups", "restorable"),
                           ("access", "Revoke"), ("logs", "INFO")):
         page.resize(360, 740)
