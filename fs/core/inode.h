@@ -108,6 +108,8 @@ struct inode_deferred {
 	uint32_t opener;  /* of that writer's descriptor */
 	uint64_t session; /* as in struct caller_fence */
 	uint64_t job;
+	uint32_t job_uid;
+	bool has_several_writers; /* users, as with a shared descriptor */
 };
 
 /* Owned by kv/entry.c and protected by inode.lock. */

@@ -84,9 +84,21 @@ bool writeback_is_foreign(const struct caller *c, const struct inode *n)
 	return d->since_ms && d->uid != c->uid && d->opener != c->opener;
 }
 
-static bool is_other_session(uint64_t a, uint64_t b)
+/* Any user can name a session, so that alone does not identify a job. */
+static bool is_of_job(const struct inode_deferred *d, const void *fence)
 {
-	return a && b && a != b;
+	const struct caller_fence *f = fence;
+
+	return d->job == f->job && d->job_uid == f->job_uid;
+}
+
+/* A commit can carry only one session of the mount, and one job. */
+static bool has_other_fence(
+    const struct inode_deferred *d, const struct caller_fence *f)
+{
+	if (d->session && f->session && d->session != f->session)
+		return true;
+	return d->job && f->job && !is_of_job(d, f);
 }
 
 int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
@@ -95,8 +107,7 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 	struct inode_deferred *d = &n->deferred;
 	int err = 0;
 
-	if (is_other_session(d->session, c->fence.session) ||
-	    is_other_session(d->job, c->fence.job))
+	if (has_other_fence(d, &c->fence))
 		err = writeback_commit(fs, c, n);
 	if (err)
 		return err;
@@ -108,6 +119,8 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 		d->since_ms = tally_clock_mono_ms();
 		if (w->count++ == 0)
 			(void)pthread_cond_signal(&w->wake);
+	} else if (d->uid != c->uid) {
+		d->has_several_writers = true;
 	}
 	schedule(fs, d);
 	d->uid = c->uid;
@@ -115,8 +128,10 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 	d->opener = c->opener;
 	if (c->fence.session)
 		d->session = c->fence.session;
-	if (c->fence.job)
+	if (c->fence.job) {
 		d->job = c->fence.job;
+		d->job_uid = c->fence.job_uid;
+	}
 	(void)pthread_mutex_unlock(&w->lock);
 	return 0;
 }
@@ -133,6 +148,7 @@ void writeback_remove(struct fs *fs, struct inode *n)
 	n->deferred.since_ms = 0;
 	n->deferred.session = 0;
 	n->deferred.job = 0;
+	n->deferred.has_several_writers = false;
 	w->count--;
 	(void)pthread_mutex_unlock(&w->lock);
 	inode_put(fs->inodes, n);
@@ -173,8 +189,8 @@ int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (!d->since_ms)
 		return n->ops->commit ? n->ops->commit(fs, c, n) : 0;
-	writer.fence =
-	    (struct caller_fence){.session = d->session, .job = d->job};
+	writer.fence = (struct caller_fence){
+	    .session = d->session, .job = d->job, .job_uid = d->job_uid};
 	err = caller_end_deferred(c, &writer, n->ops->commit(fs, &writer, n));
 	if (err && err != TALLY_EINTR)
 		writeback_report(fs, &writer, n, err);
@@ -201,25 +217,22 @@ static bool is_due(const struct inode_deferred *d, const void *due_ms)
 	return d->due_ms <= *(const tally_msec *)due_ms;
 }
 
-static bool is_under_lock(const struct inode_deferred *d, const void *arg)
+static bool is_under_lock_of(const struct inode_deferred *d, const void *uid)
 {
-	(void)arg;
-	return d->session != 0;
+	const uint32_t holder = *(const uint32_t *)uid;
+
+	if (!d->session)
+		return false;
+	/* Only the last writer is known, so the holder may be an earlier one.
+	 */
+	if (d->has_several_writers)
+		return true;
+	return holder == 0 || holder == d->uid;
 }
 
 static bool is_of_user(const struct inode_deferred *d, uint32_t uid)
 {
 	return d->uid == uid || d->opener == uid;
-}
-
-static bool is_of_own_job(const struct inode_deferred *d, const void *caller)
-{
-	const struct caller *c = caller;
-
-	if (d->job != c->fence.job)
-		return false;
-	/* Any user can name a session, but must not publish half of a file. */
-	return c->uid == 0 || is_of_user(d, c->uid);
 }
 
 /* Return a NULL-terminated array of references to the selected inodes. */
@@ -283,10 +296,10 @@ static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 
 typedef int sync_fn(struct fs *fs, struct caller *c, struct inode *n);
 
-static int sync_selected(
-    struct fs *fs, struct caller *c, select_fn *is_selected, sync_fn *sync_one)
+static int sync_selected(struct fs *fs, struct caller *c,
+    select_fn *is_selected, const void *arg, sync_fn *sync_one)
 {
-	struct inode **all = collect(fs->writeback, is_selected, c);
+	struct inode **all = collect(fs->writeback, is_selected, arg);
 	int first = 0;
 
 	for (struct inode **p = all; *p; p++) {
@@ -299,17 +312,19 @@ static int sync_selected(
 	return first;
 }
 
-int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n)
+int writeback_sync_locked(
+    struct fs *fs, struct caller *c, struct inode *n, uint32_t holder)
 {
 	const int first = commit_or_discard(fs, c, n);
-	const int err = sync_selected(fs, c, is_under_lock, sync_other_file);
+	const int err =
+	    sync_selected(fs, c, is_under_lock_of, &holder, sync_other_file);
 
 	return first ? first : err;
 }
 
 int writeback_sync_job(struct fs *fs, struct caller *c)
 {
-	return sync_selected(fs, c, is_of_own_job, commit_or_discard);
+	return sync_selected(fs, c, is_of_job, &c->fence, commit_or_discard);
 }
 
 static void commit_due(struct writeback *w, tally_msec due_ms)

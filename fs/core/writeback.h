@@ -56,15 +56,14 @@ int writeback_check_repeatable(struct fs *fs, struct caller *c, struct inode *n,
 /* Take the I/O lock and commit n. */
 int writeback_sync(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
-/* Before an unlock, commit n and every change that was made under a lock.
- * Changes that cannot be stored now are discarded, because they must not
- * overwrite those of the next holder. Returns the first failure to store n or
- * the changes of c's user. */
-int writeback_sync_locked(
-    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
-/* The same for the changes that were made under the job c->fence.job: all of
- * them if c is root, and otherwise those of c's user. Returns the first error.
- */
+/* Before an unlock, commit n and the changes that a lock of the user holder
+ * covers. Changes that cannot be stored now are discarded, because they must
+ * not overwrite those of the next holder. Returns the first failure to store n
+ * or the changes of c's user. */
+int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n,
+    uint32_t holder) TALLY_MUST_CHECK;
+/* The same for the changes that were made under the job in c->fence.
+ * Returns the first error. */
 int writeback_sync_job(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
 
 /* Log and count a failure that no system call can return, and record it in

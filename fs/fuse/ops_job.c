@@ -68,5 +68,6 @@ int ops_job_query(struct ops_call *o, const char *name, struct tally_buf *out)
 	if (o->fs->is_read_only || !remote_is_tenant(o->fs->remote, dot + 1))
 		return 0;
 	o->c.fence.job = session;
+	o->c.fence.job_uid = o->c.uid;
 	return begun ? begin_job(o, out) : end_job(o, out);
 }

@@ -55,13 +55,15 @@ static int ops_lock_create(
 	return !err && !rq->ino ? TALLY_ESTALE : err;
 }
 
-/* Commit buffered writes before an unlock. Those that fail are discarded. */
-static int ops_lock_commit(struct ops_call *o, struct handle *h)
+/* Commit buffered writes before rq's unlock. Those that fail are discarded. */
+static int ops_lock_commit(
+    struct ops_call *o, struct handle *h, const struct lock_request *rq)
 {
+	const uint32_t holder = locks_holder(o->fs->locks, rq);
 	int err;
 
 	ops_fence_close(o, h);
-	err = writeback_sync_locked(o->fs, &o->c, h->inode);
+	err = writeback_sync_locked(o->fs, &o->c, h->inode, holder);
 	return err ? err : handle_check(&o->c, h, false);
 }
 
@@ -156,6 +158,19 @@ static int ops_lock_wait(
 	return err;
 }
 
+/* Whether rq can end the protection that its owner's earlier lock gives. */
+static bool ops_lock_ends_earlier(
+    struct locks *l, const struct lock_request *rq)
+{
+	if (!locks_has_owner(l, rq))
+		return false;
+	/* Converting a lock can release it or admit readers. */
+	if (rq->shared || rq->kind == LOCK_FLOCK)
+		return true;
+	/* After setuid(2), the range would cover another user's writes. */
+	return locks_holder(l, rq) != rq->uid;
+}
+
 static void ops_lock_acquire(
     struct ops_call *o, struct handle *h, struct lock_request *rq, bool blocks)
 {
@@ -166,10 +181,8 @@ static void ops_lock_acquire(
 		err = ops_check_writer(o, h->inode);
 	if (!err)
 		err = ops_lock_create(o, h, rq);
-	/* Converting a lock can release it or admit readers. */
-	if (!err && locks_has_owner(o->fs->locks, rq) &&
-	    (rq->shared || rq->kind == LOCK_FLOCK))
-		err = ops_lock_commit(o, h);
+	if (!err && ops_lock_ends_earlier(o->fs->locks, rq))
+		err = ops_lock_commit(o, h, rq);
 	if (!err)
 		err = blocks ? ops_lock_wait(o, h, rq)
 			     : locks_set(o->fs->locks, &o->c, rq, NULL);
@@ -190,7 +203,7 @@ static int ops_lock_unlock(
 		return 0;
 	/* The unlock must happen, and must not overtake the commit. */
 	o->c.interrupted = NULL;
-	err = ops_lock_commit(o, h);
+	err = ops_lock_commit(o, h, rq);
 	locks_unset(o->fs->locks, &o->c, rq);
 	return err;
 }
@@ -294,7 +307,7 @@ void ops_lock_release(struct ops_call *o, struct handle *h)
 	if (!locks_detach(o->fs->locks, h))
 		return;
 	channel_pass_turn();
-	err = ops_lock_commit(o, h);
+	err = ops_lock_commit(o, h, &(struct lock_request){.file = h});
 	if (err)
 		o->fs->record_error(o->fs, &o->c, "close", NULL, err);
 	locks_release(o->fs->locks, h);

@@ -56,12 +56,13 @@ static bool job_covers_user(const struct job *j, const struct caller *c)
 	return j->uid == 0 || j->uid == c->uid;
 }
 
-/* A session can survive a rollback that has erased its grant. */
-static uint64_t job_fence(struct locks *l, const struct job *j)
+static void job_fence(struct locks *l, const struct job *j, struct caller *c)
 {
+	c->fence.job = j->session;
+	c->fence.job_uid = j->uid;
+	/* A session can survive a rollback that has erased its grant. */
 	if (j->rollbacks != remote_rollbacks(l->remote))
-		return CALLER_LOST_SESSION;
-	return j->session;
+		c->fence.job = CALLER_LOST_SESSION;
 }
 
 /* Prepare for a new job of c's user in group. */
@@ -140,7 +141,7 @@ void jobs_fence(struct locks *l, struct caller *c, struct job_group group)
 		if (!job_covers_user(j, c) || !job_poll(j))
 			continue;
 		if (j->group.id == group.id && j->group.sid == group.sid)
-			c->fence.job = job_fence(l, j);
+			job_fence(l, j, c);
 	}
 	(void)pthread_mutex_unlock(&l->mutex);
 }
@@ -159,7 +160,7 @@ void jobs_fence_earlier(struct locks *l, struct caller *c, uint64_t session)
 		const struct job *j = job_of(p);
 
 		if (j->session == session && job_covers_user(j, c))
-			c->fence.job = job_fence(l, j);
+			job_fence(l, j, c);
 	}
 	(void)pthread_mutex_unlock(&l->mutex);
 }

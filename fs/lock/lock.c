@@ -149,9 +149,10 @@ void locks_fence_earlier(struct locks *l, struct caller *c, uint64_t session)
 {
 	(void)pthread_mutex_lock(&l->mutex);
 	if (session && session != c->fence.session &&
-	    (session == l->session || session == l->lost_session))
-		c->fence = (struct caller_fence){
-		    .session = session, .job = c->fence.job};
+	    (session == l->session || session == l->lost_session)) {
+		c->fence.session = session;
+		c->fence.ino = 0;
+	}
 	if (session)
 		c->fence.is_deferred = true;
 	(void)pthread_mutex_unlock(&l->mutex);
@@ -481,6 +482,25 @@ bool locks_has_owner(struct locks *l, const struct lock_request *rq)
 	found = held_by_owner(&l->held, rq) != NULL;
 	(void)pthread_mutex_unlock(&l->mutex);
 	return found;
+}
+
+uint32_t locks_holder(struct locks *l, const struct lock_request *rq)
+{
+	bool found = false;
+	uint32_t holder = 0;
+
+	(void)pthread_mutex_lock(&l->mutex);
+	list_each(p, &l->held)
+	{
+		const struct lock_request *held = &held_of(p)->rq;
+
+		if (!held_same_owner(held, rq) && held->file != rq->file)
+			continue;
+		holder = found && holder != held->uid ? 0 : held->uid;
+		found = true;
+	}
+	(void)pthread_mutex_unlock(&l->mutex);
+	return holder;
 }
 
 bool locks_detach(struct locks *l, const void *file)

@@ -116,6 +116,9 @@ int locks_test(struct locks *l, struct caller *c, const struct lock_request *rq,
 bool locks_has_posix(struct locks *l, uint64_t ino);
 /* Whether rq's owner has a lock of rq's kind on rq's inode. */
 bool locks_has_owner(struct locks *l, const struct lock_request *rq);
+/* Return the user who took the locks of rq's owner and those through rq->file.
+ * If several did, return root, whose locks cover them all. */
+uint32_t locks_holder(struct locks *l, const struct lock_request *rq);
 /* Announce that the last descriptor of file was closed. Conflicting requests on
  * this mount then wait for locks_release(). Returns true if file has locks. */
 bool locks_detach(struct locks *l, const void *file);

@@ -32,6 +32,7 @@ struct caller_fence {
 	uint64_t session; /* the mount's, or 0 */
 	uint64_t ino;     /* 0 = only the session is checked */
 	uint64_t job;     /* the session of `tally lock` (lock/job.c), or 0 */
+	uint32_t job_uid; /* the user who runs that `tally lock` */
 	bool is_deferred; /* the call that requested it has returned */
 };
 

@@ -4,10 +4,12 @@ import contextlib
 import errno
 import fcntl
 import glob
+import itertools
 import os
 
 import pytest
 
+from tallytest import wait_for
 from tallytest.files import (APPEND, CREATE, NOBODY, cat, exchange, fails, fork, is_running, join,
                              opened, outcome, put)
 from tallytest.mount import Mount
@@ -71,6 +73,53 @@ def test_data_reported_as_failed_is_never_stored(here):
         assert here.stored("blobs", "final") == b"old"
 
 
+@contextlib.contextmanager
+def acting_as(uid):
+    os.seteuid(uid)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("take", [fcntl.flock, fcntl.lockf])
+@pytest.mark.parametrize("ending", ["unlock", "close", "share", "hand over"])
+def test_the_end_of_a_lock_commits_only_the_writes_that_it_covers(sandbox, node, take, ending):
+    """Otherwise any user could publish half of another's file, or discard it in an outage."""
+    mount = Mount(sandbox, node, "shared", "allow_other").start()
+    for uid in 7, 8:  # All of their writes are under some lock.
+        fd = os.open(f"{mount}/keys/of-{uid}", CREATE)
+        with acting_as(uid):
+            fcntl.flock(fd, fcntl.LOCK_EX)
+    for holder, writers in itertools.product([0, 7], [[7], [8], [7, 8], [8, 7]]):
+        put(f"{mount}/blobs/data", b"old")
+        fd = os.open(f"{mount}/blobs/data", APPEND)
+        lock = os.open(f"{mount}/keys/lock", os.O_RDWR | os.O_CREAT)
+        with acting_as(holder):
+            take(lock, fcntl.LOCK_EX)
+        for writer in writers:
+            with acting_as(writer):
+                os.write(fd, b"+")
+        with acting_as(9):  # The user who took the lock counts, not the one who ends it.
+            if ending == "close":
+                os.close(lock)
+            elif ending == "share":
+                take(lock, fcntl.LOCK_SH)
+            else:
+                if ending == "hand over":
+                    take(lock, fcntl.LOCK_EX)
+                take(lock, fcntl.LOCK_UN)
+        if ending == "close":
+            wait_for(lambda: not mount.locks("lock", granted=True), "the release")
+        committed = len(writers) if holder in (0, *writers) else 0
+        assert mount.stored("blobs", "data") == b"old" + b"+" * committed, (holder, writers)
+        os.close(fd)
+        if ending != "close":
+            take(lock, fcntl.LOCK_UN)
+            os.close(lock)
+
+
 @pytest.mark.root
 @pytest.mark.parametrize("unlocker", [0, NOBODY])
 @pytest.mark.parametrize("opener, writer", [(0, 0), (0, NOBODY), (NOBODY, NOBODY), (7, 7)])
@@ -82,14 +131,6 @@ def test_an_unlock_reports_the_failed_writes_of_its_own_user_only(sandbox, node,
     os.chmod(f"{mount}/blobs/shared", 0o666)
     directory = os.open(f"{mount}/blobs", os.O_PATH)
     lock = os.open(f"{mount}/keys/database", os.O_RDONLY | os.O_CREAT)
-
-    @contextlib.contextmanager
-    def acting_as(uid):
-        os.seteuid(uid)
-        try:
-            yield
-        finally:
-            os.seteuid(0)
 
     fcntl.flock(lock, fcntl.LOCK_EX)  # root's lock covers every user
     with acting_as(opener):

@@ -174,6 +174,30 @@ def test_a_user_cannot_disturb_the_job_of_another(here):
 
 
 @needs_root
+@pytest.mark.parametrize("announcer", [0, NOBODY])
+def test_a_job_reports_the_failed_writes_of_its_own_processes_only(here, announcer):
+    """Root's job may switch users. But any user can name its session."""
+    put(f"{here}/blobs/failing", b"old")
+    os.chmod(f"{here}/blobs/failing", 0o666)
+
+    def end_beside_a_failing_write():
+        os.setpgrp()
+        os.seteuid(announcer)
+        os.getxattr(here, "system.tally.begin.2.default")
+        os.seteuid(NOBODY)
+        fd = os.open(f"{here}/blobs/failing", os.O_WRONLY)
+        os.write(fd, b"new")
+        os.seteuid(0)
+        if announcer == 0:
+            fails(errno.ENOLCK, os.getxattr, here, "system.tally.end.2.default")
+        else:
+            os.getxattr(here, "system.tally.end.2.default")
+        fails(errno.ENOLCK, os.close, fd)
+
+    join(fork(end_beside_a_failing_write))
+
+
+@needs_root
 @pytest.mark.parametrize("option, warnings", [("rw", 1), ("ro", 0)])
 def test_a_mount_that_cannot_see_the_job_is_reported(sandbox, node, option, warnings):
     mount = Mount(sandbox, node, "mount", option, wrapper=["unshare", "-pf"]).start()
