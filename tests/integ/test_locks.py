@@ -129,32 +129,42 @@ def test_byte_ranges(api):
     assert api.get("lock?key=l/r")["locks"] == []
 
 
-@pytest.mark.parametrize("options, private", [([], 200), (["--owner", "7"], 403)])
-def test_an_api_key_reaches_only_its_own_removed_files(sandbox, options, private):
-    node = Node(sandbox, "keyed", "--listen-public", f"127.0.0.1:{sandbox.free_port()}").start()
+@pytest.mark.parametrize("kind", ["key", "owner", pytest.param("user", marks=pytest.mark.root)])
+def test_a_client_reaches_only_its_own_removed_files(sandbox, kind):
+    node = Node(sandbox, "keyed", "--listen-public", f"127.0.0.1:{sandbox.free_port()}",
+                config={"socket_mode": "0666"}).start()
+    node.api.post("fs/mkdir", {"path": "app", "uid": 7, "gid": 7})
     node.api.post("admin/tenant/create", {"tenant": "other"})
-    cases = [  # the tenant, the first name, what happens to the file, and the status
-        ("default", "app/a", "delete app/a", 200),
-        ("default", "b", "mv b app/b; delete app/b", 200),
-        ("default", "app2", "delete app2", 403),
-        ("other", "app/d", "delete app/d", 403),
-        ("default", "app/e", "mv app/e e", 403),
-        ("default", "app/f", "mv app/f f; delete f", 403),
-        ("default", "app/g", "link app/g g; delete app/g", 403),
-        ("default", "app/h/i", "mv app/h h; delete h/i", 403),
-        ("default", "app/j/k", "chmod 700 app/j; delete app/j/k", private),
-        ("default", "app/l", "set new x; chmod 600 new; mv new app/l", private),
-        ("default", "app/m", "set new x; chmod 604 new; mv new app/m", 200),
-        ("default", "app/n", "set new x; chmod 602 new; mv new app/n", 200),
-        ("default", "app/o/p", "delete app/o/p; set new x; mv new app/o", 200),
+    everyone = ["key", "owner", "user"]
+    cases = [  # the tenant, the first name, what happens to the file, and who may lock it
+        ("default", "app/a", "delete app/a", everyone),
+        ("default", "b", "mv b app/b; delete app/b", everyone),
+        ("default", "app2", "delete app2", ["user"]),
+        ("other", "app/d", "delete app/d", []),
+        ("default", "app/e", "mv app/e e", ["user"]),
+        ("default", "app/f", "mv app/f f; delete f", ["user"]),
+        ("default", "app/g", "link app/g g; delete app/g", ["user"]),
+        ("default", "app/h/i", "mv app/h h; delete h/i", ["user"]),
+        ("default", "app/j/k", "chown 0 app/j; chmod 700 app/j; delete app/j/k", ["key"]),
+        ("default", "app/l", "set new x; chmod 600 new; mv new app/l", ["key"]),
+        ("default", "app/m", "set new x; chmod 604 new; mv new app/m", everyone),
+        ("default", "app/n", "set new x; chmod 602 new; mv new app/n", everyone),
+        ("default", "app/o/p", "delete app/o/p; set new x; mv new app/o", everyone),
+        ("default", "app/q/r", "chown 0 app/q; chmod 600 app/q/r; delete app/q/r", ["key"]),
     ]
-    with Client(node.url(), key=node.create_key("--prefix", "app/", *options)) as client:
+    if kind == "user":
+        sandbox.dir.chmod(0o711)
+        client, refusal = node.client(uid=7), "TALLY_ESTALE"
+    else:
+        key = node.create_key("--prefix", "app/", *(["--owner", "7"] if kind == "owner" else []))
+        client, refusal = Client(node.url(), key=key), "TALLY_EPERM"
+    with client:
         session = client.post("lock/open", {"ttl": 300})["session"]
-        for tenant, name, commands, status in cases:
+        for tenant, name, commands, allowed in cases:
             node.tally("-t", tenant, "set", name, "x")
             ino = node.api.get(f"lock?key={name}", X_Tally_Tenant=tenant)["ino"]
             for command in commands.split(";"):
                 node.tally("-t", tenant, *command.split())
             for method in "GET", "POST":
-                response = client.expect(status, method, f"fs/lock?session={session}&ino={ino}")
-                assert status == 200 or response.json["code"] == "TALLY_EPERM"
+                response = client.request(method, f"fs/lock?session={session}&ino={ino}")
+                assert response.json.get("code") == (None if kind in allowed else refusal), name

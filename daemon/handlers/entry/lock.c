@@ -202,9 +202,11 @@ static int range_command(
 }
 
 /* A bare inode number could belong to any tenant or path. */
-static bool needs_last_path(const struct request *r)
+static bool must_check_inode(const struct request *r)
 {
-	return r->client.has_key && !r->args.path.len && !r->args.common.at;
+	if (r->args.path.len || r->args.common.at)
+		return false;
+	return r->client.has_key || request_checks_modes(r);
 }
 
 /* A long search delays all other requests, so the node pauses between them. */
@@ -224,37 +226,41 @@ static int find_last_change(
 	return err;
 }
 
+/* A mount returns ENOLCK for either. From fcntl(2), EACCES would mean that the
+ * file is locked. */
 static int refuse_bare_inode(struct request *r)
 {
+	if (!r->client.has_key)
+		return request_fail(r, TALLY_ESTALE,
+		    "the file has been removed; open it again");
 	return request_fail(r, TALLY_EPERM,
 	    "an API key must name the file with \"path\" or \"at\", unless it "
 	    "was removed recently; open the file again");
 }
 
-/* The mode of a removed file is unknown, so those of its directories and of its
- * replacement decide. */
+/* The mode of a removed file is unknown, so the client must be able to lock
+ * its last name: to open the replacement, or to create one. */
 static int check_last_modes(struct request *r, struct tally_bytes path)
 {
-	int err = request_access(r, path, QUERY_READ);
+	const struct cmd_caller *caller = &r->client.caller;
+	const struct view *v = &r->view;
+	int err = query_access(v->txn, &v->scope, caller, path, QUERY_READ);
 
 	if (err == TALLY_EACCES)
-		err = request_access(r, path, QUERY_WRITE);
-	/* From fcntl(2), EACCES would mean that the file is locked. */
+		err =
+		    query_access(v->txn, &v->scope, caller, path, QUERY_WRITE);
+	if (err == TALLY_ENOTFOUND)
+		err = query_access_name(v->txn, &v->scope, caller, path);
 	return err == TALLY_EACCES ? refuse_bare_inode(r) : err;
 }
 
-/* Check that the file has no name, and that its last one was within the API
- * key's reach. Only the change feed still knows that. */
-static int check_last_path(struct request *r)
+/* Check that the last name of a removed file is within the client's reach. Only
+ * the change feed still knows that name. */
+static int check_last_path(struct request *r, uint64_t ino)
 {
-	const uint64_t ino = r->args.common.ino;
-	struct tally_bytes names;
 	struct fsm_change last;
-	int err = query_names(r->view.txn, ino, &names);
+	const int err = find_last_change(r, ino, &last);
 
-	if (!err)
-		err = names.len ? TALLY_ENOTFOUND
-				: find_last_change(r, ino, &last);
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	if (!err && last.tenant == r->view.scope.tenant &&
@@ -262,6 +268,24 @@ static int check_last_path(struct request *r)
 	    tally_bytes_starts(last.path, r->client.caller.prefix))
 		return check_last_modes(r, last.path);
 	return refuse_bare_inode(r);
+}
+
+static int check_inode(struct request *r)
+{
+	const uint64_t ino = r->args.common.ino;
+	struct tally_bytes names;
+	const int err = query_names(r->view.txn, ino, &names);
+
+	if (err)
+		return err;
+	if (!names.len)
+		return check_last_path(r, ino);
+	if (r->client.has_key)
+		return refuse_bare_inode(r);
+	/* The state machine checks this too, unless the file is removed first.
+	 */
+	return query_access_ino(r->view.txn, &r->view.scope, &r->client.caller,
+	    ino, QUERY_READ | QUERY_WRITE);
 }
 
 static int need_session(struct request *r, const struct fs_lock_args *a)
@@ -278,11 +302,11 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 
 	if (!err)
 		err = need_session(r, a);
-	if (!err && needs_last_path(r)) {
+	if (!err && must_check_inode(r)) {
 		/* This runs the handler again, with a current view. */
 		if (r->view.barrier != OP_BARRIER_LOCKS)
 			return read_barrier_run(r, OP_BARRIER_LOCKS);
-		err = check_last_path(r);
+		err = check_inode(r);
 		/* The state machine has no path to compare with it. */
 		r->client.caller.prefix.len = 0;
 	}
@@ -515,8 +539,8 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 	struct cmd range;
 	int err = range_command(r, a, &range);
 
-	if (!err && needs_last_path(r))
-		err = check_last_path(r);
+	if (!err && must_check_inode(r))
+		err = check_inode(r);
 	if (!err && (a->has_path || r->args.common.at))
 		err = request_stat(r, &attr);
 	if (!err)
