@@ -70,7 +70,7 @@ class Host:
     ("--backups --prefix a/", "all tenants"), ("--backups -t shop", "all tenants"),
     ("--backups --role admin", "administrator"), ("--owner 7 --role admin", "administrator"),
     ("--owner root", "would not limit"), ("--owner :7", "expected USER"),
-    ("--owner no-such-user", "no such user")])
+    ("--owner no-such-user", "no such user"), ("--backups --owner 7", "read-only")])
 def test_limits_that_would_not_hold_are_refused(site, options, reason):
     site[1].tally("tenant", "create", "shop", status=None)
     assert reason in site[1].tally("key", "create", "k", *options.split(), status=(1, 2, 3)).err
@@ -78,7 +78,8 @@ def test_limits_that_would_not_hold_are_refused(site, options, reason):
 
 def test_the_limits_are_listed_and_survive_a_restore(sandbox, site):
     user = pwd.getpwnam("games")  # its group has another number
-    key = site[1].create_key("--backups", "--owner", "games")
+    key = site[1].create_key("--backups", "--read-only", "--owner", "games")
+    site[1].tally("set", "--perm", 600, "private", "x")
     site[1].tally("backup", "create")
     site[1].tally("backup", "download", "latest", sandbox.dir / "b.tar")
     copy = Node(sandbox, "copy")
@@ -87,7 +88,7 @@ def test_the_limits_are_listed_and_survive_a_restore(sandbox, site):
     for node in site[1], copy.start():
         assert re.search(f" {user.pw_uid}:{user.pw_gid} +true ", node.tally("key", "list").out)
         with node.client(key=key) as client:
-            client.post("set?uid=0", {"key": "a", "value": "1"}, fails="EPERM")
+            client.get("get?key=private", fails="EACCES")
 
 
 # --- backups
@@ -115,16 +116,32 @@ def test_only_root_and_the_backup_group_use_the_key_of_a_mount(sandbox, site):
     assert "guest" not in host.tally("backup", "list").out
 
 
-def test_a_user_has_the_rights_of_the_key_on_their_own_mount(sandbox, site):
-    key = sandbox.write("key", site[1].create_key("--backups", "--owner", str(APP)))
+@pytest.mark.parametrize("option", ["--backups", f"--owner={APP}"])
+def test_a_user_has_the_rights_of_the_key_on_their_own_mount(sandbox, site, option):
+    key = sandbox.write("key", site[1].create_key(option))
     ca = sandbox.write("ca", site.ca.read_text(), 0o644)
     mount = users_mount(sandbox, site[1], f"keyfile={key}", f"ca={ca}", f"uid={GUEST}",
                         source=site[1].url())
     os.chown(key, GUEST, GUEST)
-    run("sh", "-ec", f"""cd {mount.start()}
-        echo own >backups/new; cat backups/own/data >/dev/null
-        echo 1 >keys/own; echo own 1 >ctl/bump""", user=GUEST, group=GUEST)
-    assert site[1].api.get("fs/stat?path=own")["uid"] == APP
+    mount.start()
+    if option == "--backups":
+        run("sh", "-ec", f"cd {mount}; echo own >backups/new; cat backups/own/data >/dev/null",
+            user=GUEST, group=GUEST)
+    else:
+        run("sh", "-ec", f"cd {mount}; echo 1 >keys/own; echo own 1 >ctl/bump",
+            user=GUEST, group=GUEST)
+        assert site[1].api.get("fs/stat?path=own")["uid"] == APP
+
+
+@pytest.mark.parametrize("tenants", [["default", "shop"], ["shop", "default"]])
+@pytest.mark.parametrize("write", ["set", "publish"])
+def test_the_size_of_a_backup_confirms_no_guess_of_another_tenants_value(node, tenants, write):
+    node.tally("tenant", "create", "shop")
+    secret = base64.b64encode(os.urandom(3000)).decode()
+    node.tally("-t", tenants[0], "set", "secret", secret)
+    before = node.api.post("backups")["size"]
+    node.tally("-t", tenants[1], write, "guess", secret)
+    assert node.api.post("backups")["size"] >= before + 2500  # tar has blocks of 512 bytes
 
 
 def test_backups_cannot_be_restored_deleted_or_browsed(sandbox, site):

@@ -151,7 +151,7 @@ on ops systemctl stop tallyfs@srv-safe
 
 step "its key is replaced"
 invite ops weaker --client ops
-invite ops owned --client ops --backups --owner daemon
+invite ops owned --client ops --owner daemon
 invite ops renamed --client app --backups
 invite ops next --client ops --backups
 run ops 'sed -i "1i TALLY_URL=http://127.0.0.1:1" /etc/tally/client.conf # a later line overrides it

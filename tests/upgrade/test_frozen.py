@@ -93,7 +93,7 @@ def test_limited_api_keys_need_finalization(sandbox, expected):
     for option in "--backups", "--owner=7":
         assert "tally upgrade finalize" in node.tally("key", "create", "k", option, status=1).err
     node.wait_for_tally("upgrade", "finalize")
-    node.create_key("--backups", "--owner=7")
+    node.create_key("--backups", "--read-only", "--owner=7")
 
 
 def test_the_backups_restore(sandbox, expected):

@@ -168,6 +168,11 @@ static int check_rights(struct request *r, const struct apikey_record *k)
 		return request_fail(r, TALLY_EINVAL,
 		    "backups cover all tenants and paths, so \"backups\" needs "
 		    "an API key of the tenant \"default\" without a prefix");
+	if (k->backs_up && k->owner_uid && k->role != APIKEY_READONLY)
+		return request_fail(r, TALLY_EINVAL,
+		    "an API key that can both write and take backups could "
+		    "infer other users' data from their sizes, despite its "
+		    "\"owner\"; create a separate, read-only key for backups");
 	err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
 	if (err)
 		return err;

@@ -16,6 +16,7 @@
 
 #include "base/mem.h"
 #include "blob/chunk.h"
+#include "fsm/query.h"
 #include "repo/snapshot/changes.h"
 #include "repo/snapshot/filter.h"
 #include "repo/lock.h"
@@ -31,6 +32,12 @@ enum {
 	CLOCK_AHEAD_S = 60, /* that the leader's clock may be */
 };
 
+/* An API key of the default tenant may both write and take backups. If its data
+ * were compressed with another tenant's, the sizes would reveal that data byte
+ * by byte (Kelsey, "Compression and Information Leakage of Plaintext", 2002).
+ * The two therefore never share a page. */
+enum data_owner { DATA_OF_NONE, DATA_OF_DEFAULT, DATA_OF_OTHERS };
+
 struct writing {
 	struct repo *repo;
 	const struct snapshot_order *order;
@@ -43,6 +50,7 @@ struct writing {
 	struct tally_buf pinned;     /* by the manifest */
 	struct tally_buf new_records, new_blobs;
 	tally_msec paced_until_ms;
+	uint32_t default_tenant;         /* its ID, or 0 */
 	const struct manifest *repeated; /* see may_repeat; or NULL */
 
 	/* The layer that is being written. */
@@ -51,6 +59,7 @@ struct writing {
 	struct record_filter filter;
 	struct tally_buf page, index, hashes;
 	uint32_t page_count;
+	enum data_owner page_owner;
 };
 
 static int store_failed(struct writing *w, int err)
@@ -198,9 +207,39 @@ static int put_layer(struct writing *w, size_t pages_len)
 
 /* --- records */
 
+static enum data_owner owner_of(
+    const struct writing *w, struct tally_bytes full_key)
+{
+	struct tally_bytes key;
+	const enum store_db db = layer_key_split(full_key, &key);
+
+	if (db != STORE_ENTRY || key.len < ENTRY_KEY_HEAD_LEN)
+		return DATA_OF_NONE;
+	/* Only the hashes of API keys are stored. */
+	if (key.p[0] == TALLY_SPACE_AUTH)
+		return DATA_OF_NONE;
+	return get_be32(key.p + 1) == w->default_tenant ? DATA_OF_DEFAULT
+							: DATA_OF_OTHERS;
+}
+
+/* End the page if a record of owner must not join it. */
+static int claim_page(struct writing *w, enum data_owner owner)
+{
+	const enum data_owner previous = w->page_owner;
+
+	if (owner == DATA_OF_NONE || owner == previous)
+		return 0;
+	w->page_owner = owner;
+	return previous == DATA_OF_NONE ? 0 : flush_page(w);
+}
+
 static int put_record(
     struct writing *w, struct tally_bytes key, struct tally_bytes value)
 {
+	const int err = claim_page(w, owner_of(w, key));
+
+	if (err)
+		return err;
 	layer_page_put(&w->page, key, value);
 	if (w->page.len < PAGE_BYTES_MIN ||
 	    (w->page.len < PAGE_BYTES_MAX &&
@@ -319,6 +358,7 @@ static int diff(struct writing *w, const struct manifest *parent,
 	w->filter = (struct record_filter){.tenant = w->order->tenant};
 	w->m.page_bytes = parent ? parent->page_bytes : 0;
 	w->page_count = 0;
+	w->page_owner = DATA_OF_NONE;
 	tally_buf_reset(&w->page);
 	tally_buf_reset(&w->hashes);
 	tally_buf_reset(&w->index);
@@ -391,6 +431,7 @@ static int subtract(
 /* The cache, sessions and locks are not stored. */
 static int begin_state(struct writing *w)
 {
+	struct query_scope scope = {0};
 	int err =
 	    w->txn ? 0 : store_begin_read(w->order->origin.store, &w->txn);
 
@@ -405,6 +446,10 @@ static int begin_state(struct writing *w)
 		    w, STORE_ENTRY, TALLY_SPACE_CACHE, TALLY_SPACE_CACHE);
 	if (!err)
 		err = store_get_ancestry(w->txn, &w->m.ancestry);
+	if (!err)
+		err = query_scope(w->txn, TALLY_SPACE_KEYS,
+		    tally_bytes_str("default"), &scope);
+	w->default_tenant = scope.tenant;
 	if (w->expected.clock_ns > w->m.created_ns &&
 	    (w->expected.clock_ns - w->m.created_ns) / NS_PER_S < CLOCK_AHEAD_S)
 		w->m.created_ns = w->expected.clock_ns;
