@@ -89,7 +89,7 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 	    getenv("TALLY_FENCE"))
 		return " (the write was fenced by TALLY_FENCE, whose lock is "
 		       "lost or belongs to another tenant or cluster; a job "
-		       "does not inherit -t, -u, -s or -k from `tally lock`)";
+		       "does not inherit -u, -s or -k from `tally lock`)";
 	return "";
 }
 

@@ -53,6 +53,16 @@ def test_the_command_gets_its_options_and_the_name(shared_node):
     assert result.out == "x --n 2\n"
 
 
+@pytest.mark.parametrize("environment", [{}, {"TALLY_TENANT": "default"}])
+def test_the_command_acts_on_the_tenant_of_the_lock(node, environment):
+    node.tally("tenant", "create", "shop")
+    for tenant in "default", "shop":
+        node.tally("-t", tenant, "set", "a", tenant)
+    node.tally("-t", "shop", "lock", "x", "--", "sh", "-c",
+               'tally set b "$(tally get a) $(tally -t default get a)"', env=environment)
+    assert node.tally("-t", "shop", "get", "b").out.strip() == "shop default"
+
+
 def start(sandbox, node, *arguments):
     return sandbox.spawn("tally", "-s", node.socket, "lock", *arguments, stdin=subprocess.PIPE,
                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

@@ -402,6 +402,9 @@ static void lock_export(const struct lock_run *r)
 	(void)setenv("TALLY_LOCK", r->name, 1);
 	(void)setenv("TALLY_LOCK_FENCE", number, 1);
 	(void)setenv("TALLY_FENCE", lock_fence(r, fence), 1);
+	/* The fence is valid only in the lock's tenant. */
+	if (r->c->given[CLI_TENANT])
+		(void)setenv("TALLY_TENANT", r->c->given[CLI_TENANT], 1);
 }
 
 /* Sleep until the next timer or signal. */
