@@ -202,11 +202,15 @@ static int range_command(
 }
 
 /* A bare inode number could belong to any tenant or path. */
-static bool must_check_inode(const struct request *r)
+static bool must_check_inode(
+    const struct request *r, const struct fs_lock_args *a)
 {
 	if (r->args.path.len || r->args.common.at)
 		return false;
-	return r->client.has_key || request_checks_modes(r);
+	if (r->client.has_key)
+		return true;
+	/* The state machine requires an expired grant for a reclaim. */
+	return request_checks_modes(r) && !a->reclaim;
 }
 
 /* A long search delays all other requests, so the node pauses between them. */
@@ -263,11 +267,14 @@ static int check_last_path(struct request *r, uint64_t ino)
 
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	if (!err && last.tenant == r->view.scope.tenant &&
-	    last.space == r->space &&
-	    tally_bytes_starts(last.path, r->client.caller.prefix))
-		return check_last_modes(r, last.path);
-	return refuse_bare_inode(r);
+	if (err || last.tenant != r->view.scope.tenant ||
+	    !tally_bytes_starts(last.path, r->client.caller.prefix))
+		return refuse_bare_inode(r);
+	/* A mount names the namespace only if it has an API key. */
+	if (r->client.has_key && last.space != r->space)
+		return refuse_bare_inode(r);
+	r->view.scope.space = last.space;
+	return check_last_modes(r, last.path);
 }
 
 static int check_inode(struct request *r)
@@ -302,7 +309,7 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 
 	if (!err)
 		err = need_session(r, a);
-	if (!err && must_check_inode(r)) {
+	if (!err && must_check_inode(r, a)) {
 		/* This runs the handler again, with a current view. */
 		if (r->view.barrier != OP_BARRIER_LOCKS)
 			return read_barrier_run(r, OP_BARRIER_LOCKS);
@@ -539,7 +546,7 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 	struct cmd range;
 	int err = range_command(r, a, &range);
 
-	if (!err && must_check_inode(r))
+	if (!err && must_check_inode(r, a))
 		err = check_inode(r);
 	if (!err && (a->has_path || r->args.common.at))
 		err = request_stat(r, &attr);
