@@ -151,7 +151,7 @@ static void warn_unreachable(
 	else
 		(void)fprintf(stderr,
 		    "tallyfs: no daemon responds at %s yet (%s); the mount "
-		    "will work as soon as tallyd runs\n",
+		    "will work as soon as it can connect\n",
 		    opts->source, why);
 }
 

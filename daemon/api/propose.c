@@ -125,7 +125,8 @@ static const char *refusal_text(const struct request *r, int err)
 		       "on this file or in this tenant";
 	case TALLY_ESESSION:
 		return "the session has ended or no longer holds the lock; "
-		       "another client may have acquired it";
+		       "another client may have acquired it, or it is "
+		       "another tenant's";
 	default:
 		return NULL;
 	}
