@@ -89,3 +89,12 @@ int record_filter_finish(
 		    f->tenant, f->prefix);
 	return 0;
 }
+
+int record_default_tenant(struct store_txn *txn, uint32_t *out)
+{
+	struct fsm_tenant tenant;
+	const int err = tenant_get(txn, tally_bytes_str("default"), &tenant);
+
+	*out = tenant.id;
+	return err;
+}

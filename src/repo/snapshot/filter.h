@@ -26,4 +26,9 @@ bool record_filter_accepts(struct record_filter *f, enum store_db db,
 int record_filter_finish(
     const struct record_filter *f, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Get the ID in the keys of the default tenant's entries, or 0 if it has never
+ * had one. Fails only if the store cannot be read. */
+int record_default_tenant(
+    struct store_txn *txn, uint32_t *out) TALLY_MUST_CHECK;
+
 #endif

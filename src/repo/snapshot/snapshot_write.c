@@ -16,7 +16,6 @@
 
 #include "base/mem.h"
 #include "blob/chunk.h"
-#include "fsm/query.h"
 #include "repo/snapshot/changes.h"
 #include "repo/snapshot/filter.h"
 #include "repo/lock.h"
@@ -431,7 +430,6 @@ static int subtract(
 /* The cache, sessions and locks are not stored. */
 static int begin_state(struct writing *w)
 {
-	struct query_scope scope = {0};
 	int err =
 	    w->txn ? 0 : store_begin_read(w->order->origin.store, &w->txn);
 
@@ -447,9 +445,7 @@ static int begin_state(struct writing *w)
 	if (!err)
 		err = store_get_ancestry(w->txn, &w->m.ancestry);
 	if (!err)
-		err = query_scope(w->txn, TALLY_SPACE_KEYS,
-		    tally_bytes_str("default"), &scope);
-	w->default_tenant = scope.tenant;
+		err = record_default_tenant(w->txn, &w->default_tenant);
 	if (w->expected.clock_ns > w->m.created_ns &&
 	    (w->expected.clock_ns - w->m.created_ns) / NS_PER_S < CLOCK_AHEAD_S)
 		w->m.created_ns = w->expected.clock_ns;
