@@ -391,16 +391,16 @@ def test_a_users_mount_locks_and_reclaims_a_removed_file(sandbox, space):
     """Such a mount names neither a path nor a namespace."""
     node = Node(sandbox, config={"socket_mode": "0666"}).start()
     node.api.post("fs/mkdir", {"space": space, "path": "d", "uid": GUEST})
+    node.tally("chmod", 711 if space == "keys" else 700, "/keys/")
     mount = users_mount(sandbox, node, "lease=3").start()
     holder = sandbox.spawn("sh", "-ec", f"""cd {mount}/{space}; echo x >d/f; exec 9<d/f; rm d/f
-        flock 9; echo locked; read line; echo covered >other""", user=GUEST, group=GUEST,
+        flock 9; echo locked; read line; echo covered >d/other""", user=GUEST, group=GUEST,
                            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert holder.stdout.readline() == b"locked\n"
-    node.tally("chown", 0, f"/{space}/d")  # a new lock would be refused
     with mount.paused():
         wait_for(lambda: not node.api.get("locks")["locks"], "the lease to expire")
     holder.communicate(b"\n", DEADLINE_S)
-    assert mount.stored(space, "other") == b"covered\n"
+    assert mount.stored(space, "d/other") == b"covered\n"
 
 
 def test_nosymfollow_also_holds_in_the_namespace_of_a_running_service(sandbox, site):

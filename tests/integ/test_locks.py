@@ -168,3 +168,6 @@ def test_a_client_reaches_only_its_own_removed_files(sandbox, kind):
             for method in "GET", "POST":
                 response = client.request(method, f"fs/lock?session={session}&ino={ino}")
                 assert response.json.get("code") == (None if kind in allowed else refusal), name
+            if kind not in allowed:  # An expired grant does not say whose it was.
+                response = client.request("POST", f"fs/lock?session={session}&ino={ino}&reclaim=1")
+                assert response.json["code"] == refusal, name

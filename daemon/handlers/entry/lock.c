@@ -202,15 +202,11 @@ static int range_command(
 }
 
 /* A bare inode number could belong to any tenant or path. */
-static bool must_check_inode(
-    const struct request *r, const struct fs_lock_args *a)
+static bool must_check_inode(const struct request *r)
 {
 	if (r->args.path.len || r->args.common.at)
 		return false;
-	if (r->client.has_key)
-		return true;
-	/* The state machine requires an expired grant for a reclaim. */
-	return request_checks_modes(r) && !a->reclaim;
+	return r->client.has_key || request_checks_modes(r);
 }
 
 /* A long search delays all other requests, so the node pauses between them. */
@@ -309,7 +305,7 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 
 	if (!err)
 		err = need_session(r, a);
-	if (!err && must_check_inode(r, a)) {
+	if (!err && must_check_inode(r)) {
 		/* This runs the handler again, with a current view. */
 		if (r->view.barrier != OP_BARRIER_LOCKS)
 			return read_barrier_run(r, OP_BARRIER_LOCKS);
@@ -546,7 +542,7 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 	struct cmd range;
 	int err = range_command(r, a, &range);
 
-	if (!err && must_check_inode(r, a))
+	if (!err && must_check_inode(r))
 		err = check_inode(r);
 	if (!err && (a->has_path || r->args.common.at))
 		err = request_stat(r, &attr);

@@ -436,7 +436,8 @@ OP(fs_lock,
         "if a conflicting one was granted since", .min = 1)
     ARG(wait, U64, 0, "number of a queued request, unique in the session"),
     .routes = {V1 "fs/lock"}, .methods = OP_POST, .role = OP_READWRITE,
-    .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_INO | OP_GROWS,
+    .kind = OP_WRITE,
+    .flags = OP_TENANT | OP_SPACE | OP_INO | OP_GROWS | OP_METADATA,
     .help = "lock a file or a byte range by inode number",
     .details = "With wait, the request is queued unless it would deadlock.",
     .result = "{granted, session, ino: string, fence?, wait?}")
