@@ -128,6 +128,9 @@ def check_privileges(request, values):
     name = request.route.name
     if name == "fs_mknod":
         assert values[0]["type"] in ("fifo", "socket"), "a key has created a device"
+    # As with utimensat(2), a file that root has made set-ID stays so when its times change.
+    if name == "fs_setattr" and not request.arguments.keys() & {"size", "perm", "uid", "gid"}:
+        return
     if name in ("fs_write", "fs_setattr") and values[0]["type"] == "file":
         mode = int(values[0]["mode"], 8)
         assert not mode & stat.S_ISUID or values[0]["uid"] == NOBODY, "a set-user-ID file"
