@@ -246,9 +246,8 @@ static int client_record_tls(struct client_run *r, int err)
 {
 	const unsigned bit = 1U << (r->source - r->t->sources);
 
-	r->untrusted &= ~bit;
-	if (err == TALLY_ECONN && r->untrusted) /* that is the one to repair */
-		r->a->error = r->tls_error;
+	if (!err)
+		r->untrusted &= ~bit;
 	if (!r->source->is_tls || (err != TALLY_EAUTH && err != TALLY_EINVAL))
 		return err;
 	r->tls_error = r->a->error;
@@ -422,6 +421,10 @@ static int client_attempt(struct client_run *r)
 	r->attempt_ns = tally_clock_mono_ns();
 	tally_probe_begin(&r->probe, r->t, r->source);
 	err = client_connect_in_turn(r, &c);
+	/* A failure of TLS tells what to repair. Later silence does not, and
+	 * may only mean that the deadline has cut this attempt short. */
+	if (r->untrusted && (err == TALLY_ECONN || err == TALLY_ETIMEDOUT))
+		r->a->error = r->tls_error;
 	if (err)
 		return err;
 	r->reused = c->reused;

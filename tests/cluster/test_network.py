@@ -12,7 +12,7 @@ import time
 import pytest
 
 from network_site import (LARGE, NAMES, Cli, Clients, Failure, Libtally, Mirror, Mounted, Python,
-                          Site)
+                          Site, is_listening)
 from tallytest import run, wait_for
 from tallytest.mount import NO_FUSE
 
@@ -197,6 +197,35 @@ def test_another_server_replaces_the_only_node(site, sandbox, replacement):
     clients.each(sees_no_server)
     start(site, sandbox)
     clients.each(fails)
+
+
+@pytest.mark.parametrize("others", ["", ",https://db2:1"], ids=["alone", "with a dead node"])
+@pytest.mark.parametrize("replacement", REPLACEMENTS)
+def test_silence_does_not_hide_the_cause(site, sandbox, replacement, others):
+    """The deadline can cut any last attempt short. Here it always does, because each client's port
+    passes one connection to the server and then hangs. A mount would need more than one."""
+    start, message = REPLACEMENTS[replacement]
+
+    def fails(client):
+        with pytest.raises(Failure, match=message):
+            client.bump()
+
+    def at_port(kind, port):
+        return lambda site, sandbox, urls, timeout: kind(site, sandbox, urls % port, timeout)
+
+    start(site, sandbox)
+    site.haproxy(sandbox, """
+        listen once
+            mode tcp
+            bind :444-447
+            stick-table type integer size 10 store conn_cnt
+            tcp-request connection track-sc0 dst_port
+            tcp-request inspect-delay 1h
+            tcp-request content accept if { sc0_conn_cnt le 1 } || WAIT_END
+            server replacement 10.9.0.4:443""")
+    wait_for(lambda: is_listening("10.9.0.4", 447), "HAProxy")
+    kinds = [at_port(Cli, 444), at_port(Libtally, 445), at_port(Python, 446)]
+    Clients(site, sandbox, "https://proxy:%d" + others, timeout=2, kinds=kinds).each(fails)
 
 
 def test_a_proxy_refuses_large_bodies(site, sandbox):

@@ -965,7 +965,7 @@ class _Cluster:
         key, rollbacks = self.key, self.rollbacks
         denying = set()
         failures, has_response = 0, False
-        foreign = ""  # that says more than the silence of the other nodes
+        diagnosis = ""  # a foreign response or a failure of TLS says more than later silence
         error: Refused
         while True:
             if self.is_closed:
@@ -982,7 +982,8 @@ class _Cluster:
             except ssl.SSLCertVerificationError as cause:
                 denying.add(node)
                 kind = Denied if len(denying) == len(self.nodes) else Unavailable
-                error = kind(f"{node.address}: {cause}; {_tls_advice(cause)}", "TALLY_EAUTH")
+                diagnosis = f"{node.address}: {cause}; {_tls_advice(cause)}"
+                error = kind(diagnosis, "TALLY_EAUTH")
             except PermissionError as cause:
                 denying.add(node)
                 kind = Denied if len(denying) == len(self.nodes) else Unavailable
@@ -990,18 +991,19 @@ class _Cluster:
                              "TALLY_EACCES")
             except OSError as cause:
                 self._record_failure(node)
-                if isinstance(cause, _Foreign):
-                    foreign = f"{node.address}: {cause}"
+                # The subclasses of SSLError only report a lost connection.
+                if isinstance(cause, _Foreign) or type(cause) is ssl.SSLError:
+                    diagnosis = f"{node.address}: {cause}"
                 advice = ""
                 if isinstance(cause, FileNotFoundError) and "/tally/tally.sock" in node.address:
                     advice = " (to set up a host that runs no node, use tallyfs-setup)"
-                error = Unavailable(foreign or f"no response from {node.address}: {cause}{advice}",
-                                    "TALLY_ECONN")
+                error = Unavailable(
+                    diagnosis or f"no response from {node.address}: {cause}{advice}", "TALLY_ECONN")
                 # Waiting would not help, unless a node can be reached in another way.
                 if request.is_too_large(cause) and not has_response and failures >= len(self.nodes):
-                    error = Refused(foreign, "TALLY_ETOOBIG")
+                    error = Refused(diagnosis, "TALLY_ETOOBIG")
             else:
-                foreign, has_response = "", True
+                diagnosis, has_response = "", True
                 if response.status < 300:
                     return response
                 error = response.error()
