@@ -25,7 +25,10 @@ struct lock_state {
 	struct list all; /* struct lock_waiter */
 	unsigned count;
 	uint64_t lock_events; /* apply_view's counter at the last examination */
-	tally_msec next_search_ms;
+
+	struct list searches;     /* struct lock_search, oldest first */
+	uv_timer_t search_timer;  /* active until the pause is over */
+	struct request *searcher; /* the request whose turn it is, or NULL */
 };
 
 /* Return the identity that owns the client's sessions. It is that of the
@@ -209,21 +212,80 @@ static bool must_check_inode(const struct request *r)
 	return r->client.has_key || request_checks_modes(r);
 }
 
-/* A long search delays all other requests, so the node pauses between them. */
+/* A search of the whole change feed delays all other requests, so the node
+ * pauses between them. They wait in a queue, in which each user or API key has
+ * one place, so that none can starve another. */
+struct lock_search {
+	struct list node;
+	struct request *request;
+	uint32_t uid;   /* see session_uid */
+	uint64_t index; /* of the view that has passed the read barrier */
+};
+
+static void run_search(struct lock_state *s, const struct lock_search *search)
+{
+	struct request *r = search->request;
+	int err = host_check_readable(r->host, &r->msg);
+
+	if (!err)
+		err = request_open_view(r, search->index);
+	s->searcher = r;
+	if (!err)
+		err = r->handler(r);
+	s->searcher = NULL;
+	request_finish(r, err);
+}
+
+static void on_search_turn(uv_timer_t *timer)
+{
+	struct lock_state *s = timer->data;
+
+	for (struct list *i; (i = list_pop(&s->searches));) {
+		struct lock_search *search =
+		    list_of(i, struct lock_search, node);
+
+		if (http_req_is_over(search->request->http)) {
+			request_unref(search->request);
+			continue;
+		}
+		run_search(s, search);
+		uv_update_time(timer->loop);
+		(void)uv_timer_start(timer, on_search_turn, SEARCH_PAUSE_MS, 0);
+		return;
+	}
+}
+
+/* Run the handler again when it may search the whole feed. */
+static int queue_search(struct request *r)
+{
+	struct lock_state *s = host_state(r->host, &lock_wait_service);
+	const uint32_t uid = session_uid(r);
+	struct lock_search *search;
+
+	list_each(i, &s->searches)
+	{
+		if (list_of(i, struct lock_search, node)->uid == uid)
+			return request_fail(r, TALLY_EBUSY,
+			    "too many requests for locks on removed files; try "
+			    "again");
+	}
+	search = arena_alloc(&r->arena, sizeof(*search));
+	search->request = request_ref(r);
+	search->uid = uid;
+	search->index = store_state(r->view.txn)->applied_index;
+	list_add_tail(&s->searches, &search->node);
+	if (!uv_is_active((uv_handle_t *)&s->search_timer))
+		(void)uv_timer_start(&s->search_timer, on_search_turn, 0, 0);
+	return 0;
+}
+
 static int find_last_change(
     struct request *r, uint64_t ino, struct fsm_change *out)
 {
-	struct lock_state *s = host_state(r->host, &lock_wait_service);
-	int err = query_last_change(r->view.txn, ino, SEARCH_SHORT_MAX, out);
+	const struct lock_state *s = host_state(r->host, &lock_wait_service);
+	const uint64_t max = s->searcher == r ? UINT64_MAX : SEARCH_SHORT_MAX;
 
-	if (err != TALLY_ERANGE)
-		return err;
-	if (tally_clock_mono_ms() < s->next_search_ms)
-		return request_fail(r, TALLY_EBUSY,
-		    "too many requests for locks on removed files; try again");
-	err = query_last_change(r->view.txn, ino, UINT64_MAX, out);
-	s->next_search_ms = tally_clock_mono_ms() + SEARCH_PAUSE_MS;
-	return err;
+	return query_last_change(r->view.txn, ino, max, out);
 }
 
 /* A mount returns ENOLCK for either. From fcntl(2), EACCES would mean that the
@@ -273,6 +335,7 @@ static int check_last_path(struct request *r, uint64_t ino)
 	return check_last_modes(r, last.path);
 }
 
+/* Returns TALLY_ERANGE if the request needs queue_search. */
 static int check_inode(struct request *r)
 {
 	const uint64_t ino = r->args.common.ino;
@@ -310,6 +373,8 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 		if (r->view.barrier != OP_BARRIER_LOCKS)
 			return read_barrier_run(r, OP_BARRIER_LOCKS);
 		err = check_inode(r);
+		if (err == TALLY_ERANGE)
+			return queue_search(r);
 		/* The state machine has no path to compare with it. */
 		r->client.caller.prefix.len = 0;
 	}
@@ -544,6 +609,8 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 
 	if (!err && must_check_inode(r))
 		err = check_inode(r);
+	if (err == TALLY_ERANGE)
+		return queue_search(r);
 	if (!err && (a->has_path || r->args.common.at))
 		err = request_stat(r, &attr);
 	if (!err)
@@ -690,8 +757,19 @@ static void on_init(struct host *h, void *state)
 {
 	struct lock_state *s = state;
 
-	(void)h;
 	list_init(&s->all);
+	list_init(&s->searches);
+	(void)uv_timer_init(h->opts.loop, &s->search_timer);
+	s->search_timer.data = s;
+}
+
+static void on_close(struct host *h, void *state)
+{
+	struct lock_state *s = state;
+
+	(void)h;
+	for (struct list *i; (i = list_pop(&s->searches));)
+		request_unref(list_of(i, struct lock_search, node)->request);
 }
 
 const struct service lock_wait_service = {
@@ -699,7 +777,8 @@ const struct service lock_wait_service = {
     .init = on_init,
     .on = {[SERVICE_VISIBLE] = on_visible,
 	[SERVICE_SECOND] = on_second,
-	[SERVICE_DETACHED] = on_detached},
+	[SERVICE_DETACHED] = on_detached,
+	[SERVICE_CLOSE] = on_close},
 };
 
 /* API keys and ordinary users may wait only for their own sessions. */
