@@ -24,6 +24,7 @@
 	X(BIO_set_flags)                                                       \
 	X(BIO_set_init)                                                        \
 	X(ERR_clear_error)                                                     \
+	X(ERR_peek_error)                                                      \
 	X(ERR_peek_last_error)                                                 \
 	X(ERR_reason_error_string)                                             \
 	X(EVP_DigestFinal_ex)                                                  \

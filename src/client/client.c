@@ -34,7 +34,9 @@ struct client_run {
 	struct tally_probe probe;     /* active only with several sources */
 	unsigned tried;               /* sources tried since the last backoff */
 	bool has_tried_all;           /* so an unhealthy node is acceptable */
-	unsigned untrusted; /* bit set of sources that failed in TLS */
+	/* Bit sets of the sources that failed in TLS: in their last attempt,
+	 * and since their last complete handshake. */
+	unsigned untrusted, tls_failed;
 	struct tally_errmsg tls_error; /* the last of those failures */
 	struct tally_errmsg
 	    foreign; /* the last response if not tallyd's, or "" */
@@ -246,12 +248,14 @@ static int client_record_tls(struct client_run *r, int err)
 {
 	const unsigned bit = 1U << (r->source - r->t->sources);
 
+	r->untrusted &= ~bit;
 	if (!err)
-		r->untrusted &= ~bit;
+		r->tls_failed &= ~bit;
 	if (!r->source->is_tls || (err != TALLY_EAUTH && err != TALLY_EINVAL))
 		return err;
 	r->tls_error = r->a->error;
 	r->untrusted |= bit;
+	r->tls_failed |= bit;
 	if (err == TALLY_EINVAL || r->t->outlasts_distrust)
 		return TALLY_ECONN;
 	return r->untrusted == (1U << r->t->n_sources) - 1 ? err : TALLY_ECONN;
@@ -423,7 +427,7 @@ static int client_attempt(struct client_run *r)
 	err = client_connect_in_turn(r, &c);
 	/* A failure of TLS tells what to repair. Later silence does not, and
 	 * may only mean that the deadline has cut this attempt short. */
-	if (r->untrusted && (err == TALLY_ECONN || err == TALLY_ETIMEDOUT))
+	if (r->tls_failed && (err == TALLY_ECONN || err == TALLY_ETIMEDOUT))
 		r->a->error = r->tls_error;
 	if (err)
 		return err;

@@ -17,10 +17,17 @@
 
 static const char *tls_reason(void)
 {
+	const unsigned long first = openssl.ERR_peek_error();
 	const char *why =
 	    openssl.ERR_reason_error_string(openssl.ERR_peek_last_error());
 
 	openssl.ERR_clear_error();
+	if (ERR_SYSTEM_ERROR(first)) /* the last one only says "system lib" */
+		return strerror(ERR_GET_REASON(first));
+	if (ERR_GET_LIB(first) == ERR_LIB_SSL &&
+	    ERR_GET_REASON(first) == SSL_R_WRONG_VERSION_NUMBER)
+		return "wrong version number; this port does not speak TLS, so "
+		       "check the URL and the node's tls.cert";
 	return why ? why : "unknown TLS error";
 }
 

@@ -98,7 +98,7 @@ class Site:
         wait_for(lambda: is_listening(ADDRESSES["proxy"], 443), "nginx")
         return process
 
-    def haproxy(self, sandbox, sections):
+    def haproxy(self, sandbox, sections, port=443):
         """Likewise for HAProxy, with Debian's timeouts."""
         config = sandbox.write("haproxy.cfg", f"""
             global
@@ -110,7 +110,7 @@ class Site:
                 timeout server 50s
             {sections}\n""")
         sandbox.spawn("haproxy", "-db", "-f", config, log="haproxy")
-        wait_for(lambda: is_listening(ADDRESSES["proxy"], 443), "HAProxy")
+        wait_for(lambda: is_listening(ADDRESSES["proxy"], port), "HAProxy")
 
     def limit_link(self, sandbox, rate, queue="400ms"):
         for side in [], self.on_host:

@@ -12,7 +12,7 @@ import time
 import pytest
 
 from network_site import (LARGE, NAMES, Cli, Clients, Failure, Libtally, Mirror, Mounted, Python,
-                          Site, is_listening)
+                          Site)
 from tallytest import run, wait_for
 from tallytest.mount import NO_FUSE
 
@@ -165,7 +165,7 @@ REPLACEMENTS = {
     "404": (nginx("return 404;"), "status 404 from nginx.*not from tallyd"),
     "200": (nginx(LIES), "status 200 from nginx.*not from tallyd"),
     "no TLS": (lambda site, sandbox: site.nginx(sandbox, "server { listen 443; }"),
-               "wrong version number|record layer failure"),
+               "wrong version number.*does not speak TLS|record layer failure"),
     "another certificate": (other_certificate, "certificate verif"),
 }
 
@@ -199,33 +199,74 @@ def test_another_server_replaces_the_only_node(site, sandbox, replacement):
     clients.each(fails)
 
 
+def changing_servers(site, sandbox, *sequences):
+    """On each of the ports 444 to 446 of db1 and db2, the Nth handshake goes to the Nth server of
+    that host's sequence, or to its last. Health probes, which are plain text, go to a node."""
+    certificate, key = sandbox.certificate("untrusted")
+    untrusted = sandbox.write("untrusted.both", certificate.read_text() + key.read_text())
+    hang = ["tcp-request inspect-delay 1h", "tcp-request content accept if WAIT_END"]
+    servers = {
+        "node": ("", ["server db1 10.9.0.1:8080"]),
+        "proxy": ("", ["server proxy 10.9.0.4:443"]),
+        "plain": ("", ["mode http"]),
+        "untrusted": (f"ssl crt {untrusted}", hang),
+        "down": ("", ["tcp-request content reject"]),
+        "silent": ("", hang),
+        "hung": (f"ssl crt {site.identity}", hang),
+    }
+    lines = []
+    for name, (options, rules) in servers.items():
+        lines += [f"listen {name}", "mode tcp", f"bind abns@{name} {options}", *rules]
+    for n, sequence in enumerate(sequences, 1):
+        lines += [f"listen db{n}", "mode tcp", f"bind 10.9.0.{n}:444-446",
+                  "stick-table type integer size 10 store conn_cnt",
+                  "tcp-request inspect-delay 1h",
+                  "tcp-request content track-sc0 dst_port if { req.ssl_hello_type 1 }",
+                  "use-server node unless { sc0_tracked }",
+                  *(f"use-server {name} if {{ sc0_conn_cnt {count} }}"
+                    for count, name in enumerate(sequence, 1)),
+                  f"use-server {sequence[-1]} if TRUE",
+                  *(f"server {name} abns@{name}" for name in servers)]
+    site.haproxy(sandbox, "\n".join([*lines, "listen ready", "bind :447"]), port=447)
+
+
+def clients_on_own_ports(site, sandbox, urls, timeout):
+    """For changing_servers. A mount or a mirror would make handshakes in the background."""
+    def on_port(kind, port):
+        return lambda *_: kind(site, sandbox, urls.format(port), timeout)
+
+    return Clients(site, sandbox, urls,
+                   kinds=[on_port(Cli, 444), on_port(Libtally, 445), on_port(Python, 446)])
+
+
 @pytest.mark.parametrize("others", ["", ",https://db2:1"], ids=["alone", "with a dead node"])
-@pytest.mark.parametrize("replacement", REPLACEMENTS)
+@pytest.mark.parametrize("replacement", ["404", "no TLS", "another certificate"])
 def test_silence_does_not_hide_the_cause(site, sandbox, replacement, others):
-    """The deadline can cut any last attempt short. Here it always does, because each client's port
-    passes one connection to the server and then hangs. A mount would need more than one."""
+    """The deadline can cut any last attempt short. Here it always does."""
     start, message = REPLACEMENTS[replacement]
 
     def fails(client):
         with pytest.raises(Failure, match=message):
             client.bump()
 
-    def at_port(kind, port):
-        return lambda site, sandbox, urls, timeout: kind(site, sandbox, urls % port, timeout)
-
     start(site, sandbox)
-    site.haproxy(sandbox, """
-        listen once
-            mode tcp
-            bind :444-447
-            stick-table type integer size 10 store conn_cnt
-            tcp-request connection track-sc0 dst_port
-            tcp-request inspect-delay 1h
-            tcp-request content accept if { sc0_conn_cnt le 1 } || WAIT_END
-            server replacement 10.9.0.4:443""")
-    wait_for(lambda: is_listening("10.9.0.4", 447), "HAProxy")
-    kinds = [at_port(Cli, 444), at_port(Libtally, 445), at_port(Python, 446)]
-    Clients(site, sandbox, "https://proxy:%d" + others, timeout=2, kinds=kinds).each(fails)
+    changing_servers(site, sandbox, ["proxy", "silent"])
+    clients_on_own_ports(site, sandbox, "https://db1:{0}" + others, timeout=3).each(fails)
+
+
+def test_a_failure_of_tls_ends_with_the_next_handshake(site, sandbox):
+    def fails(client):
+        with pytest.raises(Failure, match="may have been applied.*timed out"):
+            client.bump()
+
+    changing_servers(site, sandbox, ["plain", "hung"])
+    clients_on_own_ports(site, sandbox, "https://db1:{0}", timeout=3).each(fails)
+
+
+def test_a_node_may_return_with_a_better_certificate(site, sandbox):
+    """Both nodes fail in TLS, but never at the same time."""
+    changing_servers(site, sandbox, ["untrusted", "down", "node"], ["down", "untrusted"])
+    clients_on_own_ports(site, sandbox, "https://db1:{0},https://db2:{0}", timeout=30).each(counts)
 
 
 def test_a_proxy_refuses_large_bodies(site, sandbox):

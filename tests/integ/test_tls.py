@@ -214,8 +214,14 @@ def test_clients_skip_a_node_with_an_expired_certificate_or_without_tls(sandbox,
     # Every member shows this advice, so it must not refer to the reader's node.
     assert "renew` on that node" in old.tally("--json", "status", status=None).out
     # The certificate is blamed, although another node is down.
-    wait_for(lambda: "certificate has expired" in remote(
-        node, "-u", f"{old.url()},https://127.0.0.1:1", "get", "a", status=None).err)
+    assert "certificate has expired" in remote(
+        node, "-u", f"{old.url()},https://127.0.0.1:1", "get", "a", status=None).err
+
+
+def test_a_missing_ca_file_is_named_with_the_reason(sandbox, node):
+    assert "absent.pem: No such file" in remote(node, "get", "a", ca="absent.pem", status=None).err
+    with pytest.raises(FileNotFoundError, match="absent.pem"):
+        tallyfs.Client(node.url(), ca_file=str(sandbox.dir / "absent.pem"))
 
 
 def test_an_address_that_is_not_allowed_cannot_connect(sandbox, node):

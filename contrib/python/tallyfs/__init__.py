@@ -504,6 +504,14 @@ def _tls_advice(error: ssl.SSLCertVerificationError) -> str:
     return "check TALLY_CA"
 
 
+def _connection_advice(node: _Node, error: OSError) -> str:
+    if isinstance(error, FileNotFoundError) and "/tally/tally.sock" in node.address:
+        return " (to set up a host that runs no node, use tallyfs-setup)"
+    if getattr(error, "reason", None) == "WRONG_VERSION_NUMBER":
+        return "; this port does not speak TLS, so check the URL and the node's tls.cert"
+    return ""
+
+
 def _is_reachable(node: _Node, timeout: float) -> bool:
     """Whether its host accepts or refuses a connection in time."""
     try:
@@ -731,6 +739,7 @@ class _Request:
     id: str | None = None  # the idempotency key
     is_stream: bool = False
     may_be_applied: bool = False
+    has_connected: bool = False  # in its last attempt
     timeout: float = 0
     deadline: float = 0
     restarts: int = 0  # attempts whose progress has moved the deadline
@@ -803,7 +812,11 @@ class _Cluster:
             status = os.stat(self.ca_file)
             version = status.st_ino, status.st_size, status.st_ctime_ns
         if not self.tls or version != self.ca_version:
-            self.tls = _between_forks(ssl.create_default_context, cafile=self.ca_file)
+            try:
+                self.tls = _between_forks(ssl.create_default_context, cafile=self.ca_file)
+            except OSError as error:
+                error.filename = self.ca_file  # which the ssl module omits
+                raise
             self.ca_version = version
 
     def fail_over(self, node: _Node) -> None:
@@ -920,7 +933,9 @@ class _Cluster:
     def _attempt(self, request: _Request, node: _Node, data: bytes) -> _Response:
         rollbacks, instance = self.rollbacks, node.instance
         began = time.monotonic()
+        request.has_connected = False
         connection = self._take_idle(node) or self._connect(node, request.deadline)
+        request.has_connected = True
         connection.deadline, connection.silence = request.deadline, request.timeout
         connection.slack = self.slack
         try:
@@ -965,7 +980,8 @@ class _Cluster:
         key, rollbacks = self.key, self.rollbacks
         denying = set()
         failures, has_response = 0, False
-        diagnosis = ""  # a foreign response or a failure of TLS says more than later silence
+        foreign = ""  # that says more than the silence of the other nodes
+        tls_errors: dict[_Node, str] = {}  # so do these, until the node completes a handshake
         error: Refused
         while True:
             if self.is_closed:
@@ -982,8 +998,8 @@ class _Cluster:
             except ssl.SSLCertVerificationError as cause:
                 denying.add(node)
                 kind = Denied if len(denying) == len(self.nodes) else Unavailable
-                diagnosis = f"{node.address}: {cause}; {_tls_advice(cause)}"
-                error = kind(diagnosis, "TALLY_EAUTH")
+                tls_errors[node] = f"{node.address}: {cause}; {_tls_advice(cause)}"
+                error = kind(tls_errors[node], "TALLY_EAUTH")
             except PermissionError as cause:
                 denying.add(node)
                 kind = Denied if len(denying) == len(self.nodes) else Unavailable
@@ -991,19 +1007,20 @@ class _Cluster:
                              "TALLY_EACCES")
             except OSError as cause:
                 self._record_failure(node)
-                # The subclasses of SSLError only report a lost connection.
-                if isinstance(cause, _Foreign) or type(cause) is ssl.SSLError:
-                    diagnosis = f"{node.address}: {cause}"
-                advice = ""
-                if isinstance(cause, FileNotFoundError) and "/tally/tally.sock" in node.address:
-                    advice = " (to set up a host that runs no node, use tallyfs-setup)"
-                error = Unavailable(
-                    diagnosis or f"no response from {node.address}: {cause}{advice}", "TALLY_ECONN")
+                denying.discard(node)  # it may be restarting with a new certificate
+                if isinstance(cause, _Foreign):
+                    foreign = f"{node.address}: {cause}"
+                text = f"no response from {node.address}: {cause}{_connection_advice(node, cause)}"
+                if not request.has_connected:
+                    if type(cause) is ssl.SSLError:  # its subclasses report a lost connection
+                        tls_errors[node] = text
+                    text = next(iter(tls_errors.values()), text)
+                error = Unavailable(foreign or text, "TALLY_ECONN")
                 # Waiting would not help, unless a node can be reached in another way.
                 if request.is_too_large(cause) and not has_response and failures >= len(self.nodes):
-                    error = Refused(diagnosis, "TALLY_ETOOBIG")
+                    error = Refused(foreign, "TALLY_ETOOBIG")
             else:
-                diagnosis, has_response = "", True
+                foreign, has_response = "", True
                 if response.status < 300:
                     return response
                 error = response.error()
@@ -1018,6 +1035,8 @@ class _Cluster:
                         continue
                 if error.code == "TALLY_ERATE":
                     pause = float(response.headers.get("retry-after", 1))
+            if request.has_connected:
+                tls_errors.pop(node, None)
             if not isinstance(error, Unavailable):
                 break
             if not pause:
