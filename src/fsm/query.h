@@ -112,10 +112,12 @@ typedef int (*query_change_fn)(const struct fsm_change *c, void *arg);
  * discarded; *out_oldest is the oldest retained revision. */
 int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
     query_change_fn on_change, void *arg) TALLY_MUST_CHECK;
-/* Find the newest retained change of an inode. Returns TALLY_ENOTFOUND if there
- * is none, or TALLY_ERANGE after examining max changes. */
-int query_last_change(struct store_txn *t, uint64_t ino, uint64_t max,
-    struct fsm_change *out) TALLY_MUST_CHECK;
+/* Find the newest retained changes of several inodes in one pass. On entry,
+ * each change is zero except for ino, which need not be unique. Its revision
+ * remains 0 if there is no change; otherwise its paths point into t. The array
+ * is reordered. Returns TALLY_ERANGE if more than max must be examined. */
+int query_last_changes(struct store_txn *t, struct fsm_change **changes,
+    size_t count, uint64_t max) TALLY_MUST_CHECK;
 /* A topic of events, positions as in topic.h. */
 struct query_topic {
 	uint64_t begin;  /* start of the oldest retained event */

@@ -174,37 +174,31 @@ def test_a_client_reaches_only_its_own_removed_files(sandbox, kind):
 
 
 @pytest.mark.parametrize("kind", ["key", pytest.param("user", marks=pytest.mark.root)])
-def test_clients_take_turns_to_search_for_files_removed_long_ago(sandbox, kind):
-    """Otherwise one could keep another from reclaiming its lock."""
+def test_no_request_is_left_out_of_the_search_for_files_removed_long_ago(sandbox, kind):
+    """Otherwise one client could keep another from reclaiming its lock."""
     node = Node(sandbox, "keyed", "--listen-public", f"127.0.0.1:{sandbox.free_port()}",
                 config={"socket_mode": "0666"}).start()
     sandbox.dir.chmod(0o711)
     node.api.post("fs/mkdir", {"path": "app", "uid": 7})
     node.api.post("fs/mkdir", {"path": "private"})
     node.tally("chmod", 700, "private")
-    own, foreign = (node.api.post(f"fs/write?path={d}/f&excl=1")["ino"] for d in ("app", "private"))
-    for name in "app/f", "private/f":
-        node.tally("delete", name)
+    own, foreign = (node.api.post(f"fs/write?path={d}/f&excl=1")["ino"] for d in ("private", "app"))
+    for first, last in ("private/f", "app/g"), ("app/f", "private/g"):  # the last name counts
+        node.tally("mv", first, last)
+        node.tally("delete", last)
     node.tally("load", input="".join(f'{{"key":"later/{n}","value":""}}\n' for n in range(2500)))
-    keys = {uid: node.create_key("--prefix", "app/") for uid in (7, 8)}
     refusal = "TALLY_EPERM" if kind == "key" else "TALLY_ESTALE"
-
-    def connect(uid):
-        return sandbox.enter_context(
-            Client(node.url(), key=keys[uid]) if kind == "key" else node.client(uid=uid))
-
-    client, rivals = connect(7), [connect(8) for _ in range(20)]
-    session = client.post("lock/open", {"ttl": 300})["session"]
-    codes = set()
+    key = node.create_key("--prefix", "app/")
+    clients = [Client(node.url(), key=key) if kind == "key" else node.client(uid=7)
+               for _ in range(30)]
+    session = clients[0].post("lock/open", {"ttl": 300})["session"]
+    cases = [(99999999, refusal), (own, None), (foreign, refusal)] * 10
     for method in "GET", "POST":
-        for ino, code in (own, None), (foreign, refusal):
-            for rival in rivals:
-                rival.send("GET", "fs/lock?ino=99999999")
-            response = client.request(method, f"fs/lock?session={session}&ino={ino}")
-            assert response.json.get("code") == code
-            codes |= {rival.receive().json["code"] for rival in rivals}
-    assert codes == {refusal, "TALLY_EBUSY"}
-    for waiting in client, rivals[0]:  # One leaves, and the node stops while the other waits.
-        waiting.send("GET", f"fs/lock?ino={own}")
-    client.close()
+        for client, (ino, _) in zip(clients, cases):
+            client.send(method, f"fs/lock?session={session}&ino={ino}")
+        for client, (_, code) in zip(clients, cases):
+            assert client.receive().json.get("code") == code
+    for client in clients:  # For the sanitizers: they leave during the pause between searches.
+        client.send("GET", f"fs/lock?ino={own}")
+        client.close()
     node.stop()

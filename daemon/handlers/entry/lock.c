@@ -5,8 +5,10 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include <stdlib.h>
 #include <sys/param.h>
 
+#include "base/mem.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/api/name.h"
@@ -26,9 +28,9 @@ struct lock_state {
 	unsigned count;
 	uint64_t lock_events; /* apply_view's counter at the last examination */
 
-	struct list searches;     /* struct lock_search, oldest first */
-	uv_timer_t search_timer;  /* active until the pause is over */
-	struct request *searcher; /* the request whose turn it is, or NULL */
+	struct list searches; /* struct lock_search */
+	size_t search_count;
+	uv_timer_t search_timer; /* active until the pause is over */
 };
 
 /* Return the identity that owns the client's sessions. It is that of the
@@ -213,79 +215,107 @@ static bool must_check_inode(const struct request *r)
 }
 
 /* A search of the whole change feed delays all other requests, so the node
- * pauses between them. They wait in a queue, in which each user or API key has
- * one place, so that none can starve another. */
+ * pauses between them. Each serves all requests that have arrived meanwhile, so
+ * that no client can starve another. */
 struct lock_search {
 	struct list node;
 	struct request *request;
-	uint32_t uid;   /* see session_uid */
-	uint64_t index; /* of the view that has passed the read barrier */
+	struct fsm_change last; /* the result; see query_last_changes */
 };
 
-static void run_search(struct lock_state *s, const struct lock_search *search)
+static int search_feed(struct host *h, struct lock_state *s)
 {
-	struct request *r = search->request;
-	int err = host_check_readable(r->host, &r->msg);
+	struct fsm_change **wanted;
+	struct store_txn *t;
+	size_t count = 0;
+	int err = host_snapshot_latest(h, &t);
 
-	if (!err)
-		err = request_open_view(r, search->index);
-	s->searcher = r;
-	if (!err)
-		err = r->handler(r);
-	s->searcher = NULL;
-	request_finish(r, err);
-}
-
-static void on_search_turn(uv_timer_t *timer)
-{
-	struct lock_state *s = timer->data;
-
-	for (struct list *i; (i = list_pop(&s->searches));) {
+	if (err)
+		return err;
+	wanted = tally_alloc(s->search_count * sizeof(*wanted));
+	list_each(i, &s->searches)
+	{
+		wanted[count++] = &list_of(i, struct lock_search, node)->last;
+	}
+	err = query_last_changes(t, wanted, count, UINT64_MAX);
+	free(wanted);
+	/* The first handler to run may release the snapshot. */
+	list_each(i, &s->searches)
+	{
 		struct lock_search *search =
 		    list_of(i, struct lock_search, node);
 
-		if (http_req_is_over(search->request->http)) {
-			request_unref(search->request);
-			continue;
-		}
-		run_search(s, search);
-		uv_update_time(timer->loop);
-		(void)uv_timer_start(timer, on_search_turn, SEARCH_PAUSE_MS, 0);
+		search->last.path =
+		    arena_copy(&search->request->arena, search->last.path);
+	}
+	return err;
+}
+
+static int resume_handler(struct lock_search *search)
+{
+	struct request *r = search->request;
+	int err;
+
+	if (http_req_is_over(r->http))
+		return 0;
+	err = request_open_view(r, apply_visible(r->host->parts.apply));
+	r->context = &search->last;
+	return err ? err : r->handler(r);
+}
+
+static void on_search_due(uv_timer_t *timer)
+{
+	struct host *h = timer->data;
+	struct lock_state *s = host_state(h, &lock_wait_service);
+	struct tally_errmsg msg = {""};
+	int err;
+
+	if (!s->search_count)
 		return;
+	err = host_check_readable(h, &msg);
+	if (!err)
+		err = search_feed(h, s);
+	uv_update_time(timer->loop);
+	(void)uv_timer_start(timer, on_search_due, SEARCH_PAUSE_MS, 0);
+	for (size_t left = s->search_count; left > 0; left--) {
+		struct lock_search *search =
+		    list_of(s->searches.next, struct lock_search, node);
+
+		list_del(&search->node);
+		s->search_count--;
+		search->request->msg = msg;
+		request_finish(
+		    search->request, err ? err : resume_handler(search));
 	}
 }
 
-/* Run the handler again when it may search the whole feed. */
+/* Run the handler again after the next search, with the result as r->context.
+ */
 static int queue_search(struct request *r)
 {
 	struct lock_state *s = host_state(r->host, &lock_wait_service);
-	const uint32_t uid = session_uid(r);
-	struct lock_search *search;
+	struct lock_search *search = arena_alloc(&r->arena, sizeof(*search));
 
-	list_each(i, &s->searches)
-	{
-		if (list_of(i, struct lock_search, node)->uid == uid)
-			return request_fail(r, TALLY_EBUSY,
-			    "too many requests for locks on removed files; try "
-			    "again");
-	}
-	search = arena_alloc(&r->arena, sizeof(*search));
-	search->request = request_ref(r);
-	search->uid = uid;
-	search->index = store_state(r->view.txn)->applied_index;
+	*search = (struct lock_search){
+	    .request = request_ref(r), .last.ino = r->args.common.ino};
 	list_add_tail(&s->searches, &search->node);
+	s->search_count++;
 	if (!uv_is_active((uv_handle_t *)&s->search_timer))
-		(void)uv_timer_start(&s->search_timer, on_search_turn, 0, 0);
+		(void)uv_timer_start(&s->search_timer, on_search_due, 0, 0);
 	return 0;
 }
 
 static int find_last_change(
     struct request *r, uint64_t ino, struct fsm_change *out)
 {
-	const struct lock_state *s = host_state(r->host, &lock_wait_service);
-	const uint64_t max = s->searcher == r ? UINT64_MAX : SEARCH_SHORT_MAX;
+	const struct fsm_change *searched = r->context;
 
-	return query_last_change(r->view.txn, ino, max, out);
+	if (searched) {
+		*out = *searched;
+		return 0;
+	}
+	*out = (struct fsm_change){.ino = ino};
+	return query_last_changes(r->view.txn, &out, 1, SEARCH_SHORT_MAX);
 }
 
 /* A mount returns ENOLCK for either. From fcntl(2), EACCES would mean that the
@@ -323,9 +353,9 @@ static int check_last_path(struct request *r, uint64_t ino)
 	struct fsm_change last;
 	const int err = find_last_change(r, ino, &last);
 
-	if (err && err != TALLY_ENOTFOUND)
+	if (err)
 		return err;
-	if (err || last.tenant != r->view.scope.tenant ||
+	if (!last.revision || last.tenant != r->view.scope.tenant ||
 	    !tally_bytes_starts(last.path, r->client.caller.prefix))
 		return refuse_bare_inode(r);
 	/* A mount names the namespace only if it has an API key. */
@@ -760,7 +790,7 @@ static void on_init(struct host *h, void *state)
 	list_init(&s->all);
 	list_init(&s->searches);
 	(void)uv_timer_init(h->opts.loop, &s->search_timer);
-	s->search_timer.data = s;
+	s->search_timer.data = h;
 }
 
 static void on_close(struct host *h, void *state)
