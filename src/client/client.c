@@ -34,9 +34,9 @@ struct client_run {
 	struct tally_probe probe;     /* active only with several sources */
 	unsigned tried;               /* sources tried since the last backoff */
 	bool has_tried_all;           /* so an unhealthy node is acceptable */
-	/* Bit sets of the sources that failed in TLS: in their last attempt,
-	 * and since their last complete handshake. */
-	unsigned untrusted, tls_failed;
+	/* Bit sets of the sources that have had a TLS error: */
+	unsigned untrusted;            /* in their last attempt */
+	unsigned tls_failed;           /* since their last complete handshake */
 	struct tally_errmsg tls_error; /* the last of those failures */
 	struct tally_errmsg
 	    foreign; /* the last response if not tallyd's, or "" */
@@ -425,8 +425,8 @@ static int client_attempt(struct client_run *r)
 	r->attempt_ns = tally_clock_mono_ns();
 	tally_probe_begin(&r->probe, r->t, r->source);
 	err = client_connect_in_turn(r, &c);
-	/* A failure of TLS tells what to repair. Later silence does not, and
-	 * may only mean that the deadline has cut this attempt short. */
+	/* An earlier TLS error identifies the cause. A timeout may only mean
+	 * that the request's deadline expired during this attempt. */
 	if (r->tls_failed && (err == TALLY_ECONN || err == TALLY_ETIMEDOUT))
 		r->a->error = r->tls_error;
 	if (err)

@@ -218,10 +218,14 @@ def test_clients_skip_a_node_with_an_expired_certificate_or_without_tls(sandbox,
         node, "-u", f"{old.url()},https://127.0.0.1:1", "get", "a", status=None).err
 
 
-def test_a_missing_ca_file_is_named_with_the_reason(sandbox, node):
+def test_an_unusable_ca_file_is_named_with_the_reason(sandbox, node):
     assert "absent.pem: No such file" in remote(node, "get", "a", ca="absent.pem", status=None).err
     with pytest.raises(FileNotFoundError, match="absent.pem"):
         tallyfs.Client(node.url(), ca_file=str(sandbox.dir / "absent.pem"))
+    invalid = sandbox.write("invalid.pem", "text\n")
+    assert "invalid.pem: no certificate" in remote(node, "get", "a", ca=invalid, status=None).err
+    with pytest.raises(ssl.SSLError, match="invalid.pem.*no certificate"):
+        tallyfs.Client(node.url(), ca_file=str(invalid))
 
 
 def test_an_address_that_is_not_allowed_cannot_connect(sandbox, node):

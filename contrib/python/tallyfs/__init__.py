@@ -814,8 +814,8 @@ class _Cluster:
         if not self.tls or version != self.ca_version:
             try:
                 self.tls = _between_forks(ssl.create_default_context, cafile=self.ca_file)
-            except OSError as error:
-                error.filename = self.ca_file  # which the ssl module omits
+            except OSError as error:  # the ssl module does not name the file
+                error.strerror = f"{self.ca_file or 'the system trust store'}: {error.strerror}"
                 raise
             self.ca_version = version
 

@@ -247,6 +247,7 @@ static int search_feed(struct host *h, struct lock_state *s)
 
 		search->last.path =
 		    arena_copy(&search->request->arena, search->last.path);
+		search->last.from = tally_bytes(NULL, 0); /* unused */
 	}
 	return err;
 }
