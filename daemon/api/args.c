@@ -170,7 +170,7 @@ static int set_number(struct decoder *d, struct slot s, struct tally_bytes text)
 	return check_bounds(d, s, *(uint64_t *)slot_value(s), "");
 }
 
-/* Store a scalar. text must outlive the request's handler. */
+/* Store a scalar. text must live as long as the request. */
 static int set_text(struct decoder *d, struct slot s, struct tally_bytes text)
 {
 	int choice;

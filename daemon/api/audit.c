@@ -336,8 +336,6 @@ static struct json_writer *begin_request_line(
 	struct json_writer *line = begin_line(r, event);
 	struct tally_bytes path = http_req_path(r->http);
 
-	if (!path.len) /* it is gone once the handler has returned */
-		path = tally_bytes_str(r->op->routes[0]);
 	json_str(line, "method", http_method_name(http_req_method(r->http)));
 	json_bytes(
 	    line, "route", tally_bytes(path.p, MIN(path.len, ROUTE_MAX)));

@@ -124,33 +124,33 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 
 	switch (id) {
 	case H_AUTHORIZATION:
-		h->authorization = arena_copy(&r->arena, v);
+		h->authorization = v;
 		return true;
 	case H_HOLDER:
-		h->holder = arena_copy(&r->arena, v);
+		h->holder = v;
 		return args_parse_u64(v, 10, &(uint64_t){0});
 	case H_CALLER:
-		h->caller = arena_copy(&r->arena, v);
+		h->caller = v;
 		return true;
 	case H_READER:
-		h->reader = arena_copy(&r->arena, v);
+		h->reader = v;
 		return args_parse_u64(v, 10, &(uint64_t){0});
 	case H_MODES:
 		return h->modes_checked = is_named(v, "checked");
 	case H_TENANT:
 		if (args_check_tenant(v))
 			return false;
-		h->tenant = arena_copy(&r->arena, v);
+		h->tenant = arena_copy(&r->arena, v); /* also a C string */
 		return true;
 	case H_USER:
 		return http_req_header(r->http, "authorization").p &&
-		       parse_user(arena_copy(&r->arena, v), &h->user);
+		       parse_user(v, &h->user);
 	case H_FENCE:
 		return parse_fence(v, &h->fence);
 	case H_JOB_FENCE:
 		return args_parse_u64(v, 10, &h->fence.job) && h->fence.job;
 	case H_IDEMPOTENCY_KEY:
-		h->idempotency_key = arena_copy(&r->arena, v);
+		h->idempotency_key = v;
 		return v.len && v.len <= CMD_IDEM_MAX;
 	case H_IF_MATCH:
 		return h->has_if_match = parse_etag(v, &h->if_match);
@@ -161,10 +161,10 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 	case H_IF_MODIFIED_SINCE: /* superseded; RFC 9110, section 13.1.3 */
 		return http_req_header(r->http, "if-none-match").p;
 	case H_RANGE:
-		h->range = arena_copy(&r->arena, v);
+		h->range = v;
 		return true;
 	case H_IF_RANGE:
-		h->if_range = arena_copy(&r->arena, v);
+		h->if_range = v;
 		return true;
 	case H_IF_UNMODIFIED_SINCE:
 	case H_KEY_TENANT:
@@ -241,7 +241,5 @@ int headers_decode(struct request *r)
 	for (unsigned i = 0; http_req_field(r->http, i, &name, &value); i++)
 		if (decode_field(r, name, value, &seen))
 			err = TALLY_EINVAL;
-	if (r->op->kind == OP_WATCH)
-		ws_read_head(r->http, &r->headers.websocket);
 	return err;
 }

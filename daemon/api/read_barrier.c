@@ -290,6 +290,8 @@ static int run_on_view(const struct read *rd)
 	request_set_revision(
 	    r, MAX(store_state(r->view.txn)->revision, rd->valid_revision));
 	err = resolve_target(r, path);
+	if (r->args.common.at) /* the handler may use it after a wait */
+		r->view.path = arena_copy(&r->arena, r->view.path);
 	if (!err)
 		audit_resolved(r);
 	/* Handlers filter the entries under a prefix themselves. */

@@ -5,7 +5,6 @@
 #include "daemon/api/request.h"
 
 #include <stdlib.h>
-#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -39,18 +38,8 @@ struct request *request_new(
 	tally_buf_init(&r->response_headers, HTTP_HEAD_MAX);
 	tally_buf_init(&r->out, REPLY_MAX);
 	json_init(&r->json, &r->out);
-	request_save_path(r);
 	request_trace_begin(r);
 	return r;
-}
-
-void request_save_path(struct request *r)
-{
-	const struct tally_bytes path = http_req_path(r->http);
-
-	r->url_path_len = (uint8_t)MIN(path.len, sizeof(r->url_path));
-	if (path.len)
-		memcpy(r->url_path, path.p, r->url_path_len);
 }
 
 struct request *request_ref(struct request *r)

@@ -4,15 +4,15 @@
  *
  * A handler returns an error code, which the core sends with r->msg as its
  * text, or 0 once it has responded or arranged to respond later. To do the
- * latter it takes a reference. Decoded arguments live as long as the request,
- * except for a raw body, which is valid only until the handler returns.
+ * latter it takes a reference. The head, the body and the decoded arguments
+ * live as long as the request, however it waits, and its jobs may read them.
  */
 #ifndef TALLY_DAEMON_API_REQUEST_H
 #define TALLY_DAEMON_API_REQUEST_H
 
 #include "base/json_writer.h"
 #include "daemon/api/args.h"
-#include "daemon/http/websocket.h"
+#include "daemon/http/http.h"
 #include "daemon/metrics/trace.h"
 #include "daemon/service/host.h"
 #include "daemon/service/key_store.h"
@@ -24,7 +24,7 @@ struct past_point;
 struct past_read;
 struct usage_key;
 
-enum { REQUEST_ID_MAX = 64, REQUEST_URL_PATH_MAX = 128 };
+enum { REQUEST_ID_MAX = 64 };
 
 /* The request headers; see headers.c. Absent strings have a NULL pointer. */
 struct request_headers {
@@ -46,7 +46,6 @@ struct request_headers {
 	bool modes_checked; /* X-Tally-Modes: checked */
 	bool accepts_raw;   /* Accept: application/octet-stream */
 	bool sends_raw;     /* Content-Type likewise */
-	struct ws_ask websocket;
 };
 
 /* The identity and rights of the client; see auth.c. */
@@ -106,7 +105,7 @@ struct access {
 };
 
 /* The state that a read sees. Set by the read barrier before the handler of an
- * operation with a barrier runs, and valid until that handler returns. */
+ * operation with a barrier runs. txn is valid until that handler returns. */
 struct view {
 	enum op_barrier barrier; /* that was passed */
 	struct store_txn *txn;
@@ -172,8 +171,6 @@ struct request {
 	struct request_trace trace;
 	bool is_quiet;        /* omit it from the access log */
 	bool is_admin_action; /* the audit trail has recorded it as one */
-	uint8_t url_path_len;
-	uint8_t url_path[REQUEST_URL_PATH_MAX]; /* truncated */
 
 	bool is_counted;         /* see request_count */
 	struct usage_key *usage; /* of the API key; may be NULL */
@@ -182,8 +179,6 @@ struct request {
 
 struct request *request_new(
     struct host *host, struct http_req *http, const struct op *op);
-/* Copy the path of the URL, which r->http does not retain. */
-void request_save_path(struct request *r);
 struct request *request_ref(struct request *r);
 void request_unref(struct request *r);
 /* Send an error response if err is nonzero, and drop a reference. */

@@ -9,7 +9,8 @@
 #include <stdio.h>
 
 enum {
-	SECURITY_PER_S = 10, /* records of one event */
+	PATH_SHOWN_MAX = 128, /* bytes of the path in a URL */
+	SECURITY_PER_S = 10,  /* records of one event */
 	SLOW_PER_S = 100,
 	EVENTS_MAX = 32, /* further events share the last limit */
 };
@@ -80,6 +81,15 @@ static struct tally_bytes without_api_key(struct tally_bytes text)
 	return text;
 }
 
+static struct tally_bytes shown_path(const struct request *r)
+{
+	struct tally_bytes path = http_req_path(r->http);
+
+	if (path.len > PATH_SHOWN_MAX)
+		path.len = PATH_SHOWN_MAX;
+	return path;
+}
+
 static void write_record(const struct request *r, enum tally_log_name log,
     enum tally_log_level level, const char *event, const char *message,
     uint64_t suppressed)
@@ -106,8 +116,7 @@ static void write_record(const struct request *r, enum tally_log_name log,
 	    F_BYTES("tenant_id", r->client.tenant),
 	    F_STR("actor", actor(r, who, sizeof(who))),
 	    F_STR("method", http_method_name(http_req_method(r->http))),
-	    F_BYTES("path",
-		without_api_key(tally_bytes(r->url_path, r->url_path_len))),
+	    F_BYTES("path", without_api_key(shown_path(r))),
 	    F_STR("endpoint", r->op ? r->op->routes[0] : NULL),
 	    F_BYTES("key", without_api_key(r->args.path)),
 	    F_COUNT("status", http_req_status(r->http)),
@@ -170,7 +179,6 @@ void request_log_unrouted(struct host *h, struct http_req *req)
 	struct request r = {
 	    .host = h, .http = req, .start_ns = tally_clock_mono_ns()};
 
-	request_save_path(&r);
 	if (h->opts.conf->log.access)
 		write_access(&r);
 	if (has_parent_component(http_req_path(req)))

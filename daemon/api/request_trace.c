@@ -35,14 +35,14 @@ static bool draw(unsigned percent)
 	return n % 100 < percent;
 }
 
-static struct tally_bytes copy_state(struct request *r)
+static struct tally_bytes valid_state(const struct request *r)
 {
 	const struct tally_bytes state = http_req_header(r->http, "tracestate");
 
 	for (size_t i = 0; i < state.len; i++)
 		if (state.p[i] >= 0x7f || i >= TRACE_STATE_MAX)
 			return tally_bytes(NULL, 0);
-	return state.len ? arena_copy(&r->arena, state) : state;
+	return state;
 }
 
 void request_trace_begin(struct request *r)
@@ -56,7 +56,7 @@ void request_trace_begin(struct request *r)
 		return;
 	if (t->has_id) {
 		t->is_exported = t->parent.is_sampled;
-		t->state = copy_state(r);
+		t->state = valid_state(r);
 	} else if (r->op->role != OP_ANYONE &&
 		   draw(r->host->opts.conf->tracing.sample_percent)) {
 		take_random(t->parent.trace_id, TRACE_ID_LEN);

@@ -229,7 +229,6 @@ static void conn_call_request(struct http_conn *c)
 	struct http_req *req = http_req_ref(c->req);
 
 	c->server->opts.on_request(req, c->server->opts.arg);
-	http_req_release_input(req);
 	http_req_unref(req);
 }
 
@@ -382,10 +381,6 @@ static size_t conn_parse(struct http_conn *c, const uint8_t *p, size_t len)
 		}
 		at += n;
 	}
-	if (c->state == HTTP_CONN_BODY &&
-	    c->req->response == HTTP_RESPONSE_NONE &&
-	    http_req_copy_input(c->req))
-		http_conn_fail(c, TALLY_ENOMEM, NULL);
 	return at;
 }
 

@@ -142,7 +142,8 @@ void http_server_free(struct http_server *s);
 const struct http_stats *http_server_stats(const struct http_server *s);
 bool http_server_draining(const struct http_server *s);
 
-/* Request accessors. Returned bytes are valid until the handler returns. */
+/* Request accessors. Returned bytes do not change while the handler runs or
+ * holds a reference, even after the response or a disconnect. */
 enum http_method http_req_method(const struct http_req *req);
 /* The path, still percent-encoded. */
 struct tally_bytes http_req_path(const struct http_req *req);
@@ -166,7 +167,8 @@ ssize_t http_req_peer_groups(
 uint64_t http_req_number(const struct http_req *req);
 struct tally_bytes http_req_body(const struct http_req *req);
 /* Stream the body to on_body instead of buffering it. Call from on_head, whose
- * size limit still applies. on_request follows with an empty body. */
+ * size limit still applies. A part is valid only during its call. on_request
+ * follows with an empty body. */
 void http_req_take_body(struct http_req *req,
     void (*on_body)(struct http_req *req, struct tally_bytes part, void *arg),
     void *arg);

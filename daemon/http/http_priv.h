@@ -95,12 +95,11 @@ struct http_req {
 	void *body_arg;
 	void *owner; /* see http_req_set_owner */
 
-	const uint8_t *head; /* NULL outside of the handler */
-	size_t head_len;
-	struct tally_bytes body;
-	size_t taken;               /* body bytes received */
-	struct tally_buf head_copy; /* for requests that span several reads */
-	struct tally_buf body_copy;
+	struct tally_buf head;
+	struct tally_buf body; /* empty if on_body receives it */
+	size_t taken;          /* body bytes received */
+	struct share *share;   /* that pays for a large body, or NULL */
+	size_t charged;        /* bytes counted in it */
 	struct http_span path;
 	struct http_span query;
 	unsigned n_fields;
@@ -294,6 +293,10 @@ bool http_limits_fit(struct http_conn *c, size_t len);
 void http_limits_enforce(struct http_conn *c);
 /* Return everything that c holds. */
 void http_limits_release(struct http_conn *c);
+/* Charge req's body to the share of its connection, which it may outlast.
+ * Returns TALLY_EBUSY if it has outgrown that share. */
+int http_limits_charge_body(struct http_req *req);
+void http_limits_release_body(struct http_req *req);
 
 /* parse.c */
 void http_parse_setup(llhttp_settings_t *settings);
@@ -315,10 +318,6 @@ struct http_req *http_req_new(struct http_conn *c);
 void http_req_reset(struct http_req *req);
 int http_req_add_body(
     struct http_req *req, const uint8_t *p, size_t len, size_t max);
-/* Copy the head and body out of the read buffer before it is overwritten. */
-int http_req_copy_input(struct http_req *req);
-/* Invalidate the head and body after the handler returns. */
-void http_req_release_input(struct http_req *req);
 /* Detach the current request, calling on_gone if its response is incomplete. */
 void http_req_detach(struct http_conn *c);
 

@@ -204,8 +204,7 @@ static bool buffers_recount(struct http_conn *c)
 	const size_t was = c->charged;
 
 	c->charged = buffer_charge(&c->input) + buffer_charge(&c->out) +
-		     buffer_charge(&c->wire) + buffer_charge(&c->writing) +
-		     (c->req ? buffer_charge(&c->req->body_copy) : 0);
+		     buffer_charge(&c->wire) + buffer_charge(&c->writing);
 	share_add(
 	    c->share, SHARE_BUFFER_BYTES, (int64_t)c->charged - (int64_t)was);
 	return c->charged > was;
@@ -225,24 +224,37 @@ bool http_limits_fit(struct http_conn *c, size_t len)
 
 void http_limits_enforce(struct http_conn *c)
 {
-	const bool can_refuse =
-	    c->state == HTTP_CONN_BODY && !http_out_queued(c);
-
 	if (!c->share || !buffers_recount(c))
 		return;
 	/* The operator's streams and results are never cut off. */
-	if (!can_refuse && share_is_exempt(c->share))
+	if (share_is_exempt(c->share))
 		return;
-	if (share_admits(c->share, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
-		return;
-	if (!can_refuse) {
+	if (!share_admits(c->share, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
 		http_conn_close(c);
+}
+
+int http_limits_charge_body(struct http_req *req)
+{
+	const size_t more = buffer_charge(&req->body) - req->charged;
+
+	if (!more || !req->conn->share)
+		return 0;
+	if (!req->share)
+		req->share = share_ref(req->conn->share);
+	if (!share_admits(
+		req->share, SHARE_BUFFER_BYTES, more, BUFFER_BYTES_MAX))
+		return TALLY_EBUSY;
+	share_add(req->share, SHARE_BUFFER_BYTES, (int64_t)more);
+	req->charged += more;
+	return 0;
+}
+
+void http_limits_release_body(struct http_req *req)
+{
+	if (!req->share)
 		return;
-	}
-	http_conn_fail(c, TALLY_EBUSY,
-	    "this tenant's requests and responses have used up its share of "
-	    "buffer_bytes; try again");
-	if (c->share)
-		(void)buffers_recount(c);
-	http_conn_dirty(c);
+	share_add(req->share, SHARE_BUFFER_BYTES, -(int64_t)req->charged);
+	share_put(req->share);
+	req->share = NULL;
+	req->charged = 0;
 }

@@ -54,7 +54,7 @@ static struct http_span parse_span(
     const struct http_req *req, const char *at, size_t len)
 {
 	return (struct http_span){
-	    (uint16_t)((const uint8_t *)at - req->head), (uint16_t)len};
+	    (uint16_t)((const uint8_t *)at - req->head.p), (uint16_t)len};
 }
 
 /* Split an origin-form or absolute-form target into path and query. */
@@ -139,7 +139,7 @@ static unsigned parse_count(const struct http_req *req, const char *name)
 	for (unsigned i = 0; i < req->n_fields; i++) {
 		struct http_span s = req->fields[i].name;
 
-		n += parse_is(tally_bytes(req->head + s.at, s.len), name);
+		n += parse_is(tally_bytes(req->head.p + s.at, s.len), name);
 	}
 	return n;
 }
@@ -228,6 +228,10 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
 	if (c->req->response == HTTP_RESPONSE_NONE)
 		rc = http_req_add_body(
 		    c->req, (const uint8_t *)at, len, c->body_max);
+	if (rc == TALLY_EBUSY)
+		return parse_refuse(c, rc,
+		    "this tenant's requests and responses have used up its "
+		    "share of buffer_bytes; try again");
 	return rc ? parse_refuse(c, rc, tally_err_text(rc)) : 0;
 }
 
@@ -264,12 +268,16 @@ static int parse_result(
 int http_parse_head(
     struct http_conn *c, const uint8_t *p, size_t len, const char **out_text)
 {
-	const char *at = (const char *)p;
+	struct tally_buf *head = &c->req->head;
 	enum llhttp_errno rc;
+	const char *at;
 	int err;
 
-	c->req->head = p;
-	c->req->head_len = len;
+	tally_assert(head->len == 0);
+	tally_buf_put(head, p, len);
+	if (head->err)
+		return head->err;
+	at = (const char *)head->p;
 	c->has_head = c->is_complete = false;
 	c->is_head = c->is_http10 = false;
 	c->fault = 0;

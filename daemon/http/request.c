@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The request object. Head and body point into the read buffer unless the
- * request spans several reads. A connection reuses the object unless a
- * handler holds a reference. */
+/* The request object. It owns its head and body from the moment that they are
+ * parsed, because all connections share the read buffer. A connection reuses
+ * the object unless a handler holds a reference. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
@@ -19,8 +19,8 @@ struct http_req *http_req_new(struct http_conn *c)
 	req->refs = 1;
 	req->conn = c;
 	req->peer = c->peer;
-	tally_buf_init(&req->head_copy, HTTP_HEAD_MAX);
-	tally_buf_init(&req->body_copy, SIZE_MAX);
+	tally_buf_init(&req->head, HTTP_HEAD_MAX);
+	tally_buf_init(&req->body, SIZE_MAX);
 	return req;
 }
 
@@ -31,19 +31,13 @@ void http_buf_recycle(struct tally_buf *b)
 		tally_buf_fini(b);
 }
 
-void http_req_release_input(struct http_req *req)
-{
-	req->head = NULL;
-	req->n_fields = 0;
-	req->path = req->query = (struct http_span){0, 0};
-	req->body = (struct tally_bytes){NULL, 0};
-	http_buf_recycle(&req->head_copy);
-	http_buf_recycle(&req->body_copy);
-}
-
 void http_req_reset(struct http_req *req)
 {
-	http_req_release_input(req);
+	req->n_fields = 0;
+	req->path = req->query = (struct http_span){0, 0};
+	http_buf_recycle(&req->head);
+	http_buf_recycle(&req->body);
+	http_limits_release_body(req);
 	req->response = HTTP_RESPONSE_NONE;
 	req->is_chunked = false;
 	req->is_evictable = false;
@@ -90,8 +84,9 @@ void http_req_unref(struct http_req *req)
 	tally_assert(req->refs > 0);
 	if (--req->refs)
 		return;
-	tally_buf_fini(&req->head_copy);
-	tally_buf_fini(&req->body_copy);
+	tally_buf_fini(&req->head);
+	tally_buf_fini(&req->body);
+	http_limits_release_body(req);
 	free(req);
 }
 
@@ -146,8 +141,6 @@ void *http_req_taker(const struct http_req *req)
 int http_req_add_body(
     struct http_req *req, const uint8_t *p, size_t len, size_t max)
 {
-	struct tally_buf *copy = &req->body_copy;
-
 	if (len > max || req->taken > max - len)
 		return TALLY_ETOOBIG;
 	req->taken += len;
@@ -155,36 +148,14 @@ int http_req_add_body(
 		req->on_body(req, tally_bytes(p, len), req->body_arg);
 		return 0;
 	}
-	if (req->body.len == 0) { /* avoid copying a single-piece body */
-		req->body = tally_bytes(p, len);
-		return 0;
-	}
-	if (copy->len == 0)
-		tally_buf_put(copy, req->body.p, req->body.len);
-	tally_buf_put(copy, p, len);
-	req->body = tally_buf_bytes(copy);
-	return copy->err;
-}
-
-int http_req_copy_input(struct http_req *req)
-{
-	struct tally_buf *head = &req->head_copy, *body = &req->body_copy;
-
-	if (head->len == 0) {
-		tally_buf_put(head, req->head, req->head_len);
-		req->head = head->p;
-	}
-	if (req->body.len && body->len == 0) {
-		tally_buf_put(body, req->body.p, req->body.len);
-		req->body = tally_buf_bytes(body);
-	}
-	return head->err ? head->err : body->err;
+	tally_buf_put(&req->body, p, len);
+	return req->body.err ? req->body.err : http_limits_charge_body(req);
 }
 
 static struct tally_bytes req_span(
     const struct http_req *req, struct http_span s)
 {
-	return tally_bytes(req->head ? req->head + s.at : NULL, s.len);
+	return tally_bytes(req->head.p + s.at, s.len);
 }
 
 enum http_method http_req_method(const struct http_req *req)
@@ -195,7 +166,7 @@ enum http_method http_req_method(const struct http_req *req)
 struct tally_bytes http_req_path(const struct http_req *req)
 {
 	/* "http://host?query" names the root */
-	if (req->head && req->path.len == 0)
+	if (req->path.len == 0)
 		return tally_bytes_str("/");
 	return req_span(req, req->path);
 }
@@ -209,7 +180,7 @@ static bool req_is_named(
     const struct http_req *req, const struct http_field *f, const char *name)
 {
 	return f->name.len == strlen(name) &&
-	       strncasecmp((const char *)req->head + f->name.at, name,
+	       strncasecmp((const char *)req->head.p + f->name.at, name,
 		   f->name.len) == 0;
 }
 
@@ -257,7 +228,7 @@ uint64_t http_req_number(const struct http_req *req)
 
 struct tally_bytes http_req_body(const struct http_req *req)
 {
-	return req->body;
+	return tally_buf_bytes(&req->body);
 }
 
 const struct http_peer *http_req_peer(const struct http_req *req)

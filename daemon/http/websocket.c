@@ -13,7 +13,12 @@
 #include "base/mem.h"
 #include "base/text.h"
 
-enum { WS_VERSION = 13, WS_SHA1_LEN = 20, WS_HEADERS_MAX = 1024 };
+enum {
+	WS_VERSION = 13,
+	WS_KEY_LEN = 24,
+	WS_SHA1_LEN = 20,
+	WS_HEADERS_MAX = 1024
+};
 
 struct ws {
 	wslay_event_context_ptr ctx;
@@ -49,19 +54,10 @@ static bool ws_has_word(struct tally_bytes list, const char *word)
 	return false;
 }
 
-void ws_read_head(const struct http_req *req, struct ws_ask *out)
+bool ws_is_requested(const struct http_req *req)
 {
-	struct tally_bytes key = http_req_header(req, "sec-websocket-key");
-	struct tally_bytes version =
-	    http_req_header(req, "sec-websocket-version");
-
-	out->is_asked =
-	    ws_has_word(http_req_header(req, "upgrade"), "websocket") &&
-	    ws_has_word(http_req_header(req, "connection"), "upgrade");
-	out->is_good = tally_bytes_eq(version, tally_bytes_str("13")) &&
-		       key.len == WS_KEY_LEN;
-	if (out->is_good)
-		memcpy(out->key, key.p, WS_KEY_LEN);
+	return ws_has_word(http_req_header(req, "upgrade"), "websocket") &&
+	       ws_has_word(http_req_header(req, "connection"), "upgrade");
 }
 
 /* Compute Sec-WebSocket-Accept (RFC 6455, section 4.2.2). */
@@ -126,17 +122,22 @@ static void on_bytes(struct http_req *req, struct tally_bytes part, void *arg)
 	ws->on_end(ws->arg);
 }
 
-int ws_accept(struct http_req *req, const struct ws_ask *handshake,
-    const char *extra, void (*on_end)(void *arg), void *arg, struct ws **out,
+int ws_accept(struct http_req *req, const char *extra,
+    void (*on_end)(void *arg), void *arg, struct ws **out,
     struct tally_errmsg *msg)
 {
 	static const struct wslay_event_callbacks callbacks = {
 	    .recv_callback = on_ws_recv, .send_callback = on_ws_send};
+	const struct tally_bytes key =
+	    http_req_header(req, "sec-websocket-key");
+	const struct tally_bytes version =
+	    http_req_header(req, "sec-websocket-version");
 	struct tally_buf headers = tally_buf(WS_HEADERS_MAX);
 	struct ws *ws;
 	int err;
 
-	if (!handshake->is_good)
+	if (!tally_bytes_eq(version, tally_bytes_str("13")) ||
+	    key.len != WS_KEY_LEN)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "a WebSocket needs Sec-WebSocket-Version: %d and a key of "
 		    "16 bytes",
@@ -145,7 +146,7 @@ int ws_accept(struct http_req *req, const struct ws_ask *handshake,
 	    "%sUpgrade: websocket\r\nConnection: Upgrade\r\n"
 	    "Sec-WebSocket-Accept: ",
 	    extra);
-	err = ws_accept_key(handshake->key, &headers);
+	err = ws_accept_key(key.p, &headers);
 	tally_buf_str(&headers, "\r\n");
 	tally_buf_u8(&headers, 0);
 	ws = tally_new(struct ws);

@@ -20,19 +20,13 @@ enum {
 
 struct ws;
 
-/* Handshake headers, copied so that they outlive the request head. */
-enum { WS_KEY_LEN = 24 };
-struct ws_ask {
-	bool is_asked;
-	bool is_good; /* version and key are valid */
-	uint8_t key[WS_KEY_LEN];
-};
-void ws_read_head(const struct http_req *req, struct ws_ask *out);
+/* Report whether the client asks for a WebSocket. */
+bool ws_is_requested(const struct http_req *req);
 /* Complete the handshake, adding the header lines in extra, or return
  * TALLY_EINVAL. on_end reports a close frame or protocol error;
  * http_req_on_gone() reports a disconnect. Free *out with ws_free(). */
-int ws_accept(struct http_req *req, const struct ws_ask *handshake,
-    const char *extra, void (*on_end)(void *arg), void *arg, struct ws **out,
+int ws_accept(struct http_req *req, const char *extra,
+    void (*on_end)(void *arg), void *arg, struct ws **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void ws_send(struct ws *ws, struct tally_bytes text);
 void ws_ping(struct ws *ws);

@@ -72,13 +72,10 @@ static size_t on_head(struct http_req *req, void *arg)
 static void on_request(struct http_req *req, void *arg)
 {
 	struct tally_errmsg msg = {""};
-	struct ws_ask handshake;
 
 	(void)arg;
-	ws_read_head(req, &handshake);
-	tally_assert(handshake.is_asked && handshake.is_good);
-	tally_assert(
-	    ws_accept(req, &handshake, "", on_end, NULL, &fuzz.ws, &msg) == 0);
+	tally_assert(ws_is_requested(req));
+	tally_assert(ws_accept(req, "", on_end, NULL, &fuzz.ws, &msg) == 0);
 	fuzz.req = http_req_ref(req);
 	http_req_on_gone(req, on_gone, NULL);
 }

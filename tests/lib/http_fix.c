@@ -32,6 +32,20 @@ static void fix_reply(struct http_req *req, const char *text)
 
 /* --- handlers */
 
+/* The head and the body are read only after other requests have arrived. */
+static void reply_to_put(struct http_req *req)
+{
+	const struct tally_bytes body = http_req_body(req);
+	unsigned sum = 0;
+	char text[32];
+
+	ck_assert(fix_is(http_req_path(req), "/put"));
+	for (size_t i = 0; i < body.len; i++)
+		sum = sum * 31 + body.p[i];
+	(void)snprintf(text, sizeof(text), "%zu %u", body.len, sum);
+	fix_reply(req, text);
+}
+
 static void on_later(uv_timer_t *t)
 {
 	struct fix *f = t->data;
@@ -39,21 +53,14 @@ static void on_later(uv_timer_t *t)
 
 	f->n_due = 0;
 	for (unsigned i = 0; i < n; i++) {
-		fix_reply(f->due[i], f->due_text[i]);
+		reply_to_put(f->due[i]);
 		http_req_unref(f->due[i]);
 	}
 }
 
 static void fix_put(struct fix *f, struct http_req *req)
 {
-	struct tally_bytes body = http_req_body(req);
-	unsigned sum = 0;
-
 	ck_assert_uint_lt(f->n_due, FIX_HELD_MAX);
-	for (size_t i = 0; i < body.len; i++)
-		sum = sum * 31 + body.p[i];
-	(void)snprintf(f->due_text[f->n_due], sizeof(f->due_text[0]), "%zu %u",
-	    body.len, sum);
 	f->due[f->n_due++] = http_req_ref(req);
 	(void)uv_timer_start(&f->later, on_later, 0, 0);
 }

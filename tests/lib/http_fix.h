@@ -41,7 +41,6 @@ struct fix {
 	char *dir;
 	char path[100];
 	struct http_req *due[FIX_HELD_MAX];
-	char due_text[FIX_HELD_MAX][64];
 	unsigned n_due;
 	struct http_req *held[FIX_HELD_MAX]; /* /hold and /feed */
 	unsigned n_held;

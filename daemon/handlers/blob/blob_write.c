@@ -412,8 +412,6 @@ int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
 	if (err)
 		return err;
 	u->edit = edit;
-	/* A worker may outlast the connection, which owns the body. */
-	u->edit.extents = arena_copy(&r->arena, a->extents);
 	u->size = edit.len;
 	u->is_received = true;
 	u->finish = finish_chunk;

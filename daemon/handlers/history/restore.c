@@ -192,7 +192,7 @@ int handle_restore_upload(
 	u->request = r;
 	u->piece = (struct restore_piece){.upload = a->upload,
 	    .offset = a->offset,
-	    .data = arena_copy(&r->arena, a->data),
+	    .data = a->data,
 	    .on_done = on_uploaded};
 	err = restore_upload(r->host, &u->piece, &r->msg);
 	if (!err)

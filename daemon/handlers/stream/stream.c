@@ -370,10 +370,9 @@ int stream_begin(struct stream *s, struct request *r, uint64_t progress_ms)
 	if (!err && s->id && find(all, s->id))
 		err = request_fail(r, TALLY_EEXIST,
 		    "that feed number is in use; choose a random one");
-	if (!err && r->headers.websocket.is_asked && !request_is_head(r))
-		err =
-		    ws_accept(r->http, &r->headers.websocket, reply_headers(r),
-			on_websocket_end, s, &s->websocket, &r->msg);
+	if (!err && ws_is_requested(r->http) && !request_is_head(r))
+		err = ws_accept(r->http, reply_headers(r), on_websocket_end, s,
+		    &s->websocket, &r->msg);
 	if (err)
 		return err;
 	s->is_raw = s->is_raw && !s->websocket;

@@ -10,6 +10,7 @@
 #define TALLY_DAEMON_HANDLERS_STREAM_STREAM_H
 
 #include "daemon/handlers/handlers.h"
+#include "daemon/http/websocket.h"
 #include "daemon/service/feed.h"
 
 enum { STREAM_SLICE = 512 }; /* changes or events per call of fill */

@@ -524,7 +524,7 @@ static int dump_begin(struct request *r, const struct dump_args *a,
 	d->includes_blobs = !a->has_only && !has_space && !missing;
 	if (missing) {
 		d->is_fetch = true;
-		d->have = arena_copy(&r->arena, missing->have);
+		d->have = missing->have;
 		d->is_outline = missing->outline;
 	}
 	/* Blobs that are deleted meanwhile must keep their chunks. A tenant may
