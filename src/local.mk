@@ -63,6 +63,8 @@ libbase_a_SOURCES = \
 	src/base/process_group.h \
 	src/base/redact.c \
 	src/base/redact.h \
+	src/base/test_hooks.c \
+	src/base/test_hooks.h \
 	src/base/text.c \
 	src/base/text.h \
 	src/base/text_diff.c \

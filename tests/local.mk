@@ -186,6 +186,7 @@ EXTRA_DIST += \
 	tests/lib/pytest \
 	tests/lib/tallytest/__init__.py \
 	tests/lib/tallytest/client.py \
+	tests/lib/tallytest/conditions.py \
 	tests/lib/tallytest/files.py \
 	tests/lib/tallytest/fuzzer.py \
 	tests/lib/tallytest/generator.py \
@@ -198,6 +199,19 @@ EXTRA_DIST += \
 	tests/lib/tallytest/wait.py \
 	$(END)
 EXTRA_DIST += tests/data tests/lib/sh tests/run tests/seeds
+# The test builds. `make` links them too, so that no test runs an outdated one.
+if ENABLE_SERVER
+noinst_PROGRAMS += %D%/bin/tally %D%/bin/tallyd
+tests_bin_tally_SOURCES = $(tally_SOURCES) %D%/lib/hooks.c
+tests_bin_tally_LDADD = $(tally_LDADD)
+tests_bin_tallyd_SOURCES = $(tallyd_SOURCES) %D%/lib/hooks.c
+tests_bin_tallyd_LDADD = $(tallyd_LDADD)
+if ENABLE_FS
+noinst_PROGRAMS += %D%/bin/tallyfs
+tests_bin_tallyfs_SOURCES = $(tallyfs_SOURCES) %D%/lib/hooks.c
+tests_bin_tallyfs_LDADD = $(tallyfs_LDADD)
+endif
+endif
 check_tools += %D%/lint/op_dump
 tests_lint_op_dump_SOURCES = %D%/lint/op_dump.c
 tests_lint_op_dump_LDADD = $(storage_ldadd)

@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/test_hooks.h"
 #include "daemon/api/audit.h"
 #include "daemon/api/auth.h"
 #include "daemon/api/certificate.h"
@@ -205,6 +206,8 @@ static bool lacks_tenant(struct request *r)
 		return false;
 	if (!r->host->parts.node)
 		return false;
+	if (tally_wait_is_forced())
+		return true;
 	return host_snapshot_latest(r->host, &t) ||
 	       tenant_get_active(t, r->client.tenant, &unused);
 }

@@ -20,6 +20,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/test_hooks.h"
 #include "daemon/api/point.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/reply.h"
@@ -430,7 +431,7 @@ static int on_barrier(struct request *r)
 		history_view_close(&rd->view);
 		return err;
 	}
-	rd->view.skip_max = PAST_SKIP_MAX;
+	rd->view.skip_max = tally_wait_is_forced() ? 1 : PAST_SKIP_MAX;
 	rd->now_ms = (p.time_ns ? p.time_ns : rd->view.time_ns) / NS_PER_MS;
 	return run_on_history(rd);
 }

@@ -20,6 +20,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/test_hooks.h"
 #include "daemon/api/audit.h"
 #include "daemon/repair/compact.h"
 #include "fsm/fsm.h"
@@ -462,6 +463,16 @@ static void begin_wait(struct barriers *b, const struct read *first)
 	list_add_tail(&b->waiting, &rd->node);
 }
 
+/* Return true if a test has deferred the read to the loop's next iteration. */
+static bool begin_forced_wait(struct barriers *b, const struct read *first)
+{
+	if (!tally_wait_is_forced())
+		return false;
+	begin_wait(b, first);
+	(void)uv_timer_start(&b->tick, on_tick, 0, WAIT_TICK_MS);
+	return true;
+}
+
 int read_barrier_run(struct request *r, enum op_barrier barrier)
 {
 	struct barriers *b = host_state(r->host, &read_barrier_service);
@@ -477,6 +488,8 @@ int read_barrier_run(struct request *r, enum op_barrier barrier)
 	if (barrier == OP_BARRIER_LOCKS)
 		first.consistency = LINEARIZABLE;
 	choose_index(b, &first);
+	if (begin_forced_wait(b, &first))
+		return 0;
 	if (is_satisfied(&first))
 		return run_handler(&first);
 	begin_wait(b, &first);
@@ -496,6 +509,8 @@ int read_barrier_try(struct request *r, read_report_fn *fn)
 	if (first.consistency != LINEARIZABLE || !may_become_current(r->host))
 		return fn(r, false);
 	choose_index(b, &first);
+	if (begin_forced_wait(b, &first))
+		return 0;
 	if (has_executed(&first))
 		return fn(r, true);
 	begin_wait(b, &first);

@@ -14,6 +14,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/test_hooks.h"
 
 #define TO(state) (1u << HTTP_CONN_##state)
 static const struct {
@@ -406,6 +407,7 @@ static void conn_parse_buffered(struct http_conn *c)
 	n = conn_parse(c, c->input.p + c->input_at, conn_buffered(c));
 	if (c->state == HTTP_CONN_CLOSED || c->state == HTTP_CONN_LAST)
 		return;
+	tally_poison(c->input.p + c->input_at, n);
 	c->input_at += n;
 	if (conn_buffered(c))
 		return;
@@ -444,6 +446,7 @@ void http_conn_decrypt(struct http_conn *c)
 		err = tls_open(c->tls, buf, HTTP_READ_BUF, &n);
 		if (n)
 			conn_input(c, buf, n);
+		tally_poison(buf, n);
 	}
 	if (err)
 		http_conn_close(c);
@@ -564,6 +567,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf)
 		c->server->stats.bytes_in += (uint64_t)n;
 		(c->tls ? conn_tls_input : conn_input)(
 		    c, (const uint8_t *)buf->base, (size_t)n);
+		tally_poison(buf->base, (size_t)n);
 	}
 	if (c->state == HTTP_CONN_CLOSED)
 		return;

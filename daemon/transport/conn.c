@@ -16,6 +16,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/test_hooks.h"
 #include "daemon/metrics/metrics.h"
 
 static const char *const conn_states[] = {
@@ -352,6 +353,7 @@ static int conn_read_raft(struct transport_conn *c)
 
 	if (len)
 		transport_raft_deliver(c, tally_bytes(l->plain, len));
+	tally_poison(l->plain, len);
 	return err;
 }
 

@@ -14,6 +14,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/test_hooks.h"
 #include "fs/supervisor/supervisor.h"
 
 /* Offsets in the request and reply headers and in INIT (linux/fuse.h). All
@@ -70,6 +71,8 @@ static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
  * and cancels the others. */
 static pthread_key_t channel_holder;
 static _Thread_local bool channel_has_turn;
+/* Bytes of the last request in the buffer that libfuse reuses for a thread. */
+static _Thread_local size_t channel_used;
 static unsigned channel_misses; /* protected by channel_turn */
 
 static uint32_t channel_u32(const uint8_t *p)
@@ -132,6 +135,7 @@ static ssize_t channel_take(int fd, uint8_t *buf, size_t len, void *userdata)
 	ssize_t n;
 	int cancel;
 
+	tally_poison(buf, channel_used);
 	channel_touch(buf, len);
 	if (!channel_has_turn) {
 		(void)pthread_mutex_lock(&channel_turn);
@@ -143,6 +147,7 @@ static ssize_t channel_take(int fd, uint8_t *buf, size_t len, void *userdata)
 	channel_spin(fd);
 	(void)pthread_setcancelstate(cancel, &cancel);
 	n = read(supervisor_device(fd, 0), buf, len);
+	channel_used = n > 0 ? (size_t)n : 0;
 	if (n > 0)
 		supervisor_take_request(fd, buf, (size_t)n);
 	if (n >= CHANNEL_IN_HEAD)

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/test_hooks.h"
 
 void tally_buf_init(struct tally_buf *b, size_t limit_bytes)
 {
@@ -24,6 +25,7 @@ void tally_buf_fini(struct tally_buf *b)
 
 void tally_buf_reset(struct tally_buf *b)
 {
+	tally_poison(b->p, b->len);
 	b->len = 0;
 	b->err = 0;
 }
@@ -136,6 +138,8 @@ void tally_buf_drop(struct tally_buf *b, size_t n)
 	b->len -= n;
 	if (b->len)
 		memmove(b->p, b->p + n, b->len);
+	if (n)
+		tally_poison(b->p + b->len, n);
 }
 
 bool tally_buf_line(struct tally_buf *b, struct tally_bytes *rest)

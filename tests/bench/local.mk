@@ -18,6 +18,7 @@ bench_fs = tallyfs
 endif
 .PHONY: bench bench-peers
 bench: tallyd tally $(bench_fs) $(bench_tools) tests/cluster/wire$(EXEEXT)
-	$(AM_V_at). ./tests/integ/env.sh && CC='$(CC)' bash $(srcdir)/%D%/run
+	$(AM_V_at). ./tests/integ/env.sh && PATH=$$top_builddir:$$PATH \
+		CC='$(CC)' bash $(srcdir)/%D%/run
 bench-peers:
 	$(srcdir)/contrib/setup --peers

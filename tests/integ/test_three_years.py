@@ -11,6 +11,7 @@ import time
 
 import pytest
 from tallytest import BUILD, FULL, SOURCE, Cluster, require, run, tally, wait_for
+from tallytest.conditions import start_s3
 from tallytest.namespace import unshare_mounts
 
 DAY = 24 * 3600
@@ -149,20 +150,6 @@ class Life:
             tally(*words.split(), *self.keys, "--yes", env=self.aws)
         wait_for(lambda: not self.timelines("superseded"), "the timeline to be pruned")
 
-    def start_s3(self):
-        port = self.sandbox.free_port()
-        self.aws = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}", "AWS_REGION": "us-east-1",
-                    "AWS_ACCESS_KEY_ID": "test-user", "AWS_SECRET_ACCESS_KEY": "test-secret",
-                    "AWS_ENDPOINT_URL_S3": None, "AWS_SESSION_TOKEN": None, "no_proxy": "127.0.0.1"}
-        self.sandbox.spawn("minio", "server", "--address", f"127.0.0.1:{port}",
-                           self.sandbox.dir / "bucket", log="minio", env={
-                               "HOME": self.sandbox.dir, "MINIO_UPDATE": "off",
-                               "MINIO_BROWSER": "off", "MINIO_ROOT_USER": "test-user",
-                               "MINIO_ROOT_PASSWORD": "test-secret"})
-        wait_for(lambda: not run("curl", "-fsS", "-XPUT", "--aws-sigv4", "aws:amz:us-east-1:s3",
-                                 "-u", "test-user:test-secret", f"http://127.0.0.1:{port}/tally",
-                                 env=self.aws, status=None).status, "the bucket")
-
 
 def stored_timelines(directory):
     return {path.relative_to(directory).parts[0]
@@ -202,7 +189,7 @@ def change_the_key_on_a_full_disk(life):
 
 def move_to_s3_with_three_nodes(life):
     life.tally("blob", "rm", "film")
-    life.start_s3()
+    life.aws = start_s3(life.sandbox)
     life.edit("#s3: .*", "s3: s3://tally/backups")
     life.location = "s3://tally/backups"
     life.stop()

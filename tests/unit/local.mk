@@ -1,6 +1,6 @@
 # One libcheck program per module; the directories mirror the source tree.
 # A program only needs a line in check_PROGRAMS: LDADD is the default.
-LDADD = libtest.a libdaemon.a libcli.a $(LIBTALLY) $(tallyd_LDADD) $(CHECK_LIBS)
+LDADD = tests/lib/hooks.$(OBJEXT) libtest.a libdaemon.a libcli.a $(LIBTALLY) $(tallyd_LDADD) $(CHECK_LIBS)
 check_LIBRARIES += libtest.a
 libtest_a_SOURCES = \
 	tests/lib/applier.c \
@@ -319,5 +319,5 @@ check_PROGRAMS += tests/unit/fs/util/test_line
 tests_unit_fs_util_test_line_LDADD = $(fs_test_ldadd) $(LMDB_LIBS)
 tests_unit_fs_util_test_line_LDFLAGS = $(fail_ldflags)
 check_PROGRAMS += tests/unit/fs/util/test_parity
-tests_unit_fs_util_test_parity_LDADD = libtest.a libcli.a $(tallyfs_LDADD) $(LDADD)
+tests_unit_fs_util_test_parity_LDADD = libfs.a $(LDADD) $(FUSE_LIBS)
 endif

@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 
+#include "base/test_hooks.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/revocation.h"
 #include "daemon/metrics/metrics.h"
@@ -175,6 +176,8 @@ bool transfer_may_read(struct request *r, const char *hex,
 	err = chunk_grant_check(r, tally_bytes(out_hash, BLOB_HASH_LEN));
 	if (!err && transfer_checks_chunks(r))
 		err = transfer_check_indexed(r, out_hash);
+	if (!r->view.barrier && tally_wait_is_forced())
+		err = TALLY_ENOTFOUND;
 	/* Only a miss needs a quorum: the tenant may just have stored it. */
 	if ((err == TALLY_ENOTFOUND || err == TALLY_EACCES) &&
 	    !r->view.barrier) {

@@ -1,0 +1,17 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The hooks of the installed programs. The linker can replace this file only as
+ * long as it defines nothing else. */
+#include <config.h>
+
+#include "base/test_hooks.h"
+
+void tally_poison(void *p, size_t len)
+{
+	(void)p;
+	(void)len;
+}
+
+bool tally_wait_is_forced(void)
+{
+	return false;
+}

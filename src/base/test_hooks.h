@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Hooks that expose a pointer which is used after a wait. A sanitizer cannot:
+ * a reused buffer stays allocated, and most waits are rare.
+ *
+ * They do nothing in the installed programs. The test builds link the same
+ * objects with tests/lib/hooks.c in place of test_hooks.c. Any thread.
+ */
+#ifndef TALLY_BASE_TEST_HOOKS_H
+#define TALLY_BASE_TEST_HOOKS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+/* Declare that len bytes of a reused buffer are released. A test build
+ * overwrites them. p may be NULL if len is 0. */
+void tally_poison(void *p, size_t len);
+
+/* Report whether a request must wait although it could proceed. Call this
+ * wherever timing decides that. */
+bool tally_wait_is_forced(void);
+
+#endif

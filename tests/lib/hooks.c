@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Linked in place of src/base/test_hooks.c, this makes a test build.
+ * TEST_FORCED_WAITS is the percentage of optional waits that it takes. */
+#include <config.h>
+
+#include "base/test_hooks.h"
+
+#include <sodium.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { POISON = 0xdb };
+
+void tally_poison(void *p, size_t len)
+{
+	if (len)
+		memset(p, POISON, len);
+}
+
+bool tally_wait_is_forced(void)
+{
+	const char *percent = getenv("TEST_FORCED_WAITS");
+
+	return percent && randombytes_uniform(100) < strtoul(percent, NULL, 10);
+}
