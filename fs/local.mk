@@ -41,6 +41,8 @@ libfs_a_SOURCES = \
 	fs/core/inode_io.c \
 	fs/core/invalidator.c \
 	fs/core/invalidator.h \
+	fs/core/kernel_attr.c \
+	fs/core/kernel_attr.h \
 	fs/core/ops_table.h \
 	fs/core/removals.c \
 	fs/core/removals.h \

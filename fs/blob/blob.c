@@ -18,6 +18,8 @@
 #include "fs/blob/chunk_keepalive.h"
 #include "fs/blob/transfer.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/barrier.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/core/removals.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
@@ -75,6 +77,29 @@ static unsigned count_writers(struct inode *n)
 	}
 	inode_unlock(n);
 	return count;
+}
+
+/* --- siblings
+ *
+ * A descriptor that was opened before another host replaced the blob has an
+ * inode, and so a buffer, of its own. Siblings share their writes through the
+ * store: using one commits the others, and each commit is a barrier. */
+
+static void commit_siblings(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const int err = writeback_sync_siblings(fs, c, n);
+
+	(void)err; /* their own descriptors report it */
+}
+
+/* Make the kernel ask before it reads n's current sibling from its cache. */
+static void recall_current(struct fs *fs, const struct inode *n)
+{
+	struct inode *current = inode_by_ino(fs->inodes, n->ino);
+
+	if (current)
+		(void)kernel_attr_recall(fs, current);
+	inode_put(fs->inodes, current);
 }
 
 /* --- versions, with the I/O lock held */
@@ -357,7 +382,9 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 							    : err;
 	if (b->is_dirty) {
 		end_edits(n);
-		(void)fs->invalidate(n->id, false);
+		(void)kernel_attr_recall(fs, n);
+		if (barrier_has_sibling(fs->barrier, n))
+			barrier_pass(fs, n->space, b->base->attr.revision);
 	}
 	return entry_commit_batch(fs, c, n);
 }
@@ -572,10 +599,12 @@ static int blob_write(
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
-	int err = inode_begin_io(c, n);
 	uint64_t size;
 	bool may_grow;
+	int err;
 
+	commit_siblings(fs, c, n);
+	err = inode_begin_io(c, n);
 	if (err)
 		return err;
 	err = begin_change(fs, c, n);
@@ -594,6 +623,8 @@ static int blob_write(
 	inode_end_io(n);
 	if (may_grow)
 		pages_end_write(n, &b->pages, size);
+	if (n->is_superseded)
+		recall_current(fs, n);
 	return err;
 }
 
@@ -701,32 +732,27 @@ static int update(
     struct fs *fs, struct caller *c, struct inode *n, bool compares_attr)
 {
 	struct blob *b = blob_of(n);
-	const bool was_locked = b->must_load;
-	bool is_locked = was_locked, is_outdated;
+	bool is_locked, is_outdated;
 	int err;
 
 	inode_lock(n);
 	is_outdated = compares_attr && has_outdated_base(n, b);
-	is_locked |= b->base && n->opens && b->grants != fs->grants;
+	is_locked = b->base && n->opens && b->grants != fs->grants;
 	inode_unlock(n);
 	if ((!is_locked && !is_outdated) || n->is_removed)
 		return 0;
 	err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 	if (err)
 		return err;
-	if (atomic_exchange(&b->must_load, false))
-		err = writeback_commit(fs, c, n);
-	if (!err && b->is_dirty && is_locked)
+	if (b->is_dirty && is_locked)
 		err = update_pending(fs, c, n);
-	else if (!err)
+	else
 		err = load_if_changed(fs, c, n);
-	if (err && was_locked)
-		b->must_load = true;
 	inode_end_io(n);
 	return n->is_removed ? 0 : err;
 }
 
-static bool blob_refresh(struct fs *fs, struct handle *locked)
+static void blob_refresh(struct fs *fs, struct caller *c, struct handle *locked)
 {
 	struct blob *b = blob_of(locked->inode);
 
@@ -735,9 +761,9 @@ static bool blob_refresh(struct fs *fs, struct handle *locked)
 	locked->is_outdated = true;
 	shared_buf_unref(locked->snapshot);
 	locked->snapshot = NULL;
+	b->grants = 0; /* so that the next call loads the base for it */
 	inode_unlock(locked->inode);
-	b->must_load = true;
-	return true;
+	entry_revalidate(fs, c, locked->inode);
 }
 
 static int show_growth(struct fs *fs, struct caller *c, struct inode *n)
@@ -776,8 +802,11 @@ static int blob_getattr(
 	bool is_safe = true, may_cache;
 	struct tally_attr attr;
 	struct blob *b;
-	int err = entry_get_attr(fs, c, n, &attr);
+	int err;
 
+	if (!entry_get_kept(c, n, &attr))
+		commit_siblings(fs, c, n);
+	err = entry_get_attr(fs, c, n, &attr);
 	if (err)
 		return err;
 	err = n->opens ? update(fs, c, n, true) : 0;
@@ -793,6 +822,9 @@ static int blob_getattr(
 		describe_content(n, b, &attr);
 		if (!b->is_dirty && !n->is_superseded)
 			is_safe = pages_admit(n, &b->pages, attr.size);
+		/* A drop would cancel the reply, and can only raise the size.
+		 */
+		is_safe |= attr.size <= n->kernel.size;
 	}
 	inode_unlock(n);
 	if (!is_safe) {
@@ -814,6 +846,13 @@ static int blob_getattr(
 	    (out->attr_ms || !invalidation_map_is_on(fs->cache[n->space])))
 		out->attr_ms = attr_lifetime_ms(&attr, ATTR_MS);
 	return 0;
+}
+
+static int blob_setattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	commit_siblings(fs, c, n);
+	return entry_setattr(fs, c, n, s);
 }
 
 static int read_base(struct caller *c, struct handle *h, uint64_t offset,
@@ -885,8 +924,11 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
-	int err = read_once(fs, c, h, offset, len, out);
+	int err;
 
+	if (!h->uses_pages) /* otherwise a GETATTR has preceded it */
+		commit_siblings(fs, c, h->inode);
+	err = read_once(fs, c, h, offset, len, out);
 	if (err != TALLY_EACCES)
 		return err;
 	err = blob_renew_grants(fs, c, h->inode);
@@ -945,7 +987,7 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 			  : count_writers(n) == 1 && (err || !b->is_dirty)) {
 		blob_discard(fs, n);
 		writeback_remove(fs, n);
-		(void)fs->invalidate(n->id, false);
+		(void)kernel_attr_recall(fs, n);
 	}
 	inode_end_io(n);
 	return 0; /* writeback_commit() has reported a failure */
@@ -1151,14 +1193,13 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (!err && (h->flags & O_TRUNC))
 		pages_wait(n, &b->pages);
 	if (!err && !h->keeps_pages)
-		(void)fs->invalidate(
-		    n->id, false); /* the size may be outdated */
+		(void)kernel_attr_recall(fs, n); /* the size may be outdated */
 	return err;
 }
 
 const struct inode_ops blob_ops = {
     .getattr = blob_getattr,
-    .setattr = entry_setattr,
+    .setattr = blob_setattr,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .open = blob_open,

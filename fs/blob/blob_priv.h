@@ -25,7 +25,6 @@ struct blob {
 
 	struct pages pages;
 	_Atomic uint64_t paged_generation; /* content of the page cache */
-	_Atomic bool must_load;            /* a lock was taken on this file */
 
 	/* Protected by the I/O lock. */
 	struct pending *pending; /* equals base unless is_dirty; may be NULL */

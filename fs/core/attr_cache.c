@@ -7,6 +7,7 @@
 
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/util/invalidation_map.h"
 
 /* A directory is being filled after this many changes, until such a pause. */
@@ -128,6 +129,19 @@ static bool track_generation(
 	return true;
 }
 
+/* Return true if the kernel may not know of the change that has led to attr.
+ * n->lock is held. */
+static bool bypasses_kernel(
+    const struct inode *n, const struct tally_attr *attr, bool is_own)
+{
+	if (!n->lookups)
+		return false;
+	/* A change of its own reaches only one view. */
+	if (!is_own || n->last_view)
+		return true;
+	return attr->version != n->attr.last.version + 1;
+}
+
 void attr_cache_set(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, const struct caller_seen *seen, bool is_own)
 {
@@ -139,8 +153,8 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 		if (a->last.revision != attr->revision) {
 			is_outdated =
 			    a->lent_revision && (!is_own || n->last_view);
-			a->has_foreign_change |=
-			    !is_own || attr->version != a->last.version + 1;
+			if (bypasses_kernel(n, attr, is_own))
+				n->kernel.is_outdated = true;
 		}
 		has_moved_on = track_generation(fs, n, attr);
 		a->last = *attr;
@@ -157,7 +171,7 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 	}
 	/* The feed may be slower, and fstat(2) must match what is read. */
 	if (is_outdated)
-		(void)fs->invalidate(n->id, false);
+		(void)kernel_attr_recall(fs, n);
 }
 
 void attr_cache_set_replacing(struct inode *n, bool is_replacing)
@@ -187,17 +201,6 @@ void attr_cache_set_local(struct inode *n, const struct tally_attr *attr)
 	inode_lock(n);
 	n->attr.last = *attr;
 	inode_unlock(n);
-}
-
-bool attr_cache_take_foreign(struct inode *n)
-{
-	bool has_changed;
-
-	inode_lock(n);
-	has_changed = n->attr.has_foreign_change;
-	n->attr.has_foreign_change = false;
-	inode_unlock(n);
-	return has_changed;
 }
 
 void attr_cache_reset(struct inode *n)

@@ -29,8 +29,6 @@ bool attr_cache_was_current(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, uint64_t revision);
 /* Replace the last attributes, without making them valid for attr_cache_get. */
 void attr_cache_set_local(struct inode *n, const struct tally_attr *attr);
-/* Return true, once, if n was changed other than through this inode. */
-bool attr_cache_take_foreign(struct inode *n);
 /* Forget all revisions, after a rollback of the store. */
 void attr_cache_reset(struct inode *n);
 

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
 
@@ -15,7 +16,7 @@ enum { INTERRUPT_POLL_MS = 50 };
 
 struct barrier {
 	pthread_mutex_t lock;
-	struct list blobs;   /* handles */
+	struct list files;   /* handles */
 	struct list closing; /* handles, oldest first */
 	uint64_t closes;     /* number of the last of those */
 	pthread_cond_t closed;
@@ -26,7 +27,7 @@ struct barrier *barrier_new(void)
 	struct barrier *b = tally_new(struct barrier);
 
 	(void)pthread_mutex_init(&b->lock, NULL);
-	list_init(&b->blobs);
+	list_init(&b->files);
 	list_init(&b->closing);
 	tally_cond_init(&b->closed);
 	return b;
@@ -41,10 +42,10 @@ void barrier_free(struct barrier *b)
 
 void barrier_add(struct barrier *b, struct handle *h)
 {
-	if (h->inode->space != SPACE_BLOBS)
+	if (!h->inode->ops->refresh)
 		return;
 	(void)pthread_mutex_lock(&b->lock);
-	list_add_tail(&b->blobs, &h->barrier_link);
+	list_add_tail(&b->files, &h->barrier_link);
 	(void)pthread_mutex_unlock(&b->lock);
 }
 
@@ -102,12 +103,26 @@ void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision)
 	if (revision > fs->granted_revision)
 		fs->granted_revision = revision;
 	fs->grants++;
-	list_each(p, &b->blobs)
+	list_each(p, &b->files)
 	{
-		(void)fs->invalidate(
-		    list_of(p, struct handle, barrier_link)->inode->id, false);
+		kernel_attr_expire(
+		    fs, list_of(p, struct handle, barrier_link)->inode);
 	}
 	(void)pthread_mutex_unlock(&b->lock);
+}
+
+bool barrier_has_sibling(struct barrier *b, const struct inode *n)
+{
+	bool is_found = false;
+
+	(void)pthread_mutex_lock(&b->lock);
+	list_each(p, &b->files)
+	{
+		is_found |= inode_is_sibling(
+		    n, list_of(p, struct handle, barrier_link)->inode);
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+	return is_found;
 }
 
 int barrier_sync(struct fs *fs, struct caller *c)

@@ -8,8 +8,8 @@
  * - Each namespace's change feed is applied up to the lock's revision before
  *   its cache is used again, or else everything cached of it is dropped.
  * - An open file checks its version when it finds that fs->grants has changed.
- *   Blobs are read from the page cache even without a feed, so the kernel must
- *   request the attributes of open blobs, and drops their pages if they differ.
+ *   The kernel must request its attributes again, and drops its pages if they
+ *   differ (kernel_attr.h).
  *
  * A close that stores a truncation is a barrier too. The kernel reports the
  * last close only with RELEASE, for which close(2) does not wait. It does queue
@@ -28,6 +28,8 @@ void barrier_free(struct barrier *b);
 /* Register a handle that has been opened, or is being freed. */
 void barrier_add(struct barrier *b, struct handle *h);
 void barrier_remove(struct barrier *b, struct handle *h);
+/* Return true if a sibling of n (inode.h) has a registered handle. */
+bool barrier_has_sibling(struct barrier *b, const struct inode *n);
 
 /* Record that RELEASE has arrived for h, before the next request is read. */
 void barrier_begin_close(struct barrier *b, struct handle *h);

@@ -73,7 +73,7 @@ struct fs {
 
 	/* Make the kernel drop the cached attributes of a node ID, and with
 	 * "pages" its content. Only the latter blocks (supervisor/dropper.h).
-	 * Returns 0 or -errno. */
+	 * Returns 0 or -errno. Use it through kernel_attr.h. */
 	int (*invalidate)(uint64_t id, bool pages);
 	/* Make the kernel forget a node ID unless it is in use. Does not block,
 	 * and has no effect before Linux 6.18. */

@@ -638,7 +638,7 @@ static struct inode *enter_row(
 	struct inode *n = find_name(t, w->parent, w->name);
 	enum tally_kind kind = w->kind;
 
-	if (n && !n->is_detached && !(w->is_unshared && n->opens))
+	if (n && !n->is_detached && !w->is_unshared)
 		return n;
 	if (!kind)
 		kind = tree_is_dir(w->row) ? TALLY_KIND_DIR : TALLY_KIND_FILE;

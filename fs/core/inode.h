@@ -82,7 +82,6 @@ struct inode_attr {
 	uint64_t lent_revision; /* oldest that the kernel may cache; 0 = none */
 	uint64_t own_revision; /* last own change to a name in this directory */
 	int64_t own_ns;        /* and its time */
-	bool has_foreign_change;  /* since attr_cache_take_foreign() */
 	struct caller_seen empty; /* when this mount created this directory */
 	unsigned own_changes;     /* of names in it */
 	tally_msec own_ms;        /* when it made the last of those */
@@ -90,6 +89,23 @@ struct inode_attr {
 	uint64_t generation_revision; /* the first seen of its generation */
 	uint64_t kept_size; /* the last of its generation, if superseded */
 	int64_t kept_mtime_ns;
+};
+
+/* Owned by kernel_attr.c and protected by inode.lock. */
+struct inode_kernel {
+	uint64_t size; /* that the kernel was last given */
+	struct timespec mtime;
+	unsigned view;
+	_Atomic uint64_t revision; /* of that reply; 0 = taken back */
+	_Atomic unsigned recalls;
+	bool is_lent;
+	bool is_changing; /* since it was opened */
+
+	/* Since the last lock on the file. */
+	_Atomic bool is_outdated; /* by a change that bypassed the kernel */
+	bool has_pages;
+	_Atomic unsigned locked_view;
+	uint64_t ticket; /* of the drop for that lock */
 };
 
 /* Owned by content_cache.c and protected by its lock. */
@@ -177,6 +193,7 @@ struct inode {
 	bool io_busy;
 	struct list handles;
 	struct inode_attr attr;
+	struct inode_kernel kernel;
 	struct inode_content content;
 	struct inode_deferred deferred;
 	struct inode_batch batch;
@@ -229,6 +246,13 @@ static inline bool inode_is_addressable(uint64_t ino)
 static inline bool inode_is_stale(const struct inode *n)
 {
 	return n->is_removed || n->is_superseded;
+}
+
+/* Return true if a and b are inodes for different generations of one file. */
+static inline bool inode_is_sibling(
+    const struct inode *a, const struct inode *b)
+{
+	return a != b && a->ino == b->ino;
 }
 
 /* Return st_ino, which does not change when a directory becomes explicit. */
@@ -310,7 +334,7 @@ struct inode_where {
 	const char *name;
 	/* A virtual file, or the root of a namespace. */
 	const struct tree_row *row;
-	bool is_unshared; /* do not reuse an inode that is open */
+	bool is_unshared; /* never reuse an inode */
 	/* An entry. */
 	enum tally_kind kind; /* also overrides that of a row */
 	uint64_t ino;

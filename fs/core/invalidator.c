@@ -17,6 +17,7 @@
 #include "base/thread.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/core/removals.h"
 #include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
@@ -85,7 +86,11 @@ static const char *space_name(const struct invalidator *f)
 /* The kernel may not have received the reply that introduces n yet. */
 static void notify(struct invalidator *f, struct inode *n)
 {
-	if (f->fs->invalidate(n->id, f->fs->no_open) == -ENOENT && n->lookups)
+	struct fs *fs = f->fs;
+	const int rc = fs->no_open ? fs->invalidate(n->id, true)
+				   : kernel_attr_recall(fs, n);
+
+	if (rc == -ENOENT && n->lookups)
 		tally_buf_le64(&f->missed, n->id);
 }
 
@@ -598,7 +603,7 @@ static void distrust(struct inode *n, void *arg)
 		return;
 	if (!n->row)
 		(void)inode_detach(f->fs->inodes, n, 0);
-	(void)f->fs->invalidate(n->id, false);
+	(void)kernel_attr_recall(f->fs, n);
 }
 
 void invalidator_await(struct invalidator *f, uint64_t revision)
@@ -619,7 +624,7 @@ static void end_loan(struct inode *n, void *arg)
 	if (n->space != f->space || !attr_cache_recall(n, UINT64_MAX))
 		return;
 	/* The reply that introduces n may still be on its way. */
-	if (f->fs->invalidate(n->id, false) == -ENOENT && n->lookups)
+	if (kernel_attr_recall(f->fs, n) == -ENOENT && n->lookups)
 		attr_cache_lend_any(n);
 }
 
@@ -667,7 +672,7 @@ static void reset_inode(struct inode *n, void *arg)
 
 	attr_cache_reset(n);
 	content_cache_drop(fs->content, n);
-	(void)fs->invalidate(n->id, false);
+	(void)kernel_attr_recall(fs, n);
 }
 
 void invalidator_check_history(struct fs *fs)

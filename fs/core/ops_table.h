@@ -91,9 +91,9 @@ struct inode_ops {
 	void (*retain)(struct fs *fs, struct caller *c, struct inode *n);
 	/* Before a rename: TALLY_EIO if n must not replace another file. */
 	int (*check_complete)(struct fs *fs, struct caller *c, struct inode *n);
-	/* After a lock was granted: make reads observe the newest version. Does
-	 * not block. Returns true if the kernel's pages may be outdated. */
-	bool (*refresh)(struct fs *fs, struct handle *locked);
+	/* After a lock was granted: make reads observe the newest version, and
+	 * try to get its attributes. */
+	void (*refresh)(struct fs *fs, struct caller *c, struct handle *locked);
 };
 
 /* The result of a read: "bytes" points into one of the other members. */

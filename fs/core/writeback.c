@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "fs/core/handle.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/supervisor/supervisor.h"
 
 enum { TICK_MS = 250 };
@@ -85,20 +86,22 @@ bool writeback_is_foreign(const struct caller *c, const struct inode *n)
 }
 
 /* Any user can name a session, so that alone does not identify a job. */
-static bool is_of_job(const struct inode_deferred *d, const void *fence)
+static bool is_of_job(const struct inode *n, const void *fence)
 {
+	const struct inode_deferred *d = &n->deferred;
 	const struct caller_fence *f = fence;
 
 	return d->job == f->job && d->job_uid == f->job_uid;
 }
 
 /* A commit can carry only one session of the mount, and one job. */
-static bool has_other_fence(
-    const struct inode_deferred *d, const struct caller_fence *f)
+static bool has_other_fence(const struct inode *n, const struct caller_fence *f)
 {
+	const struct inode_deferred *d = &n->deferred;
+
 	if (d->session && f->session && d->session != f->session)
 		return true;
-	return d->job && f->job && !is_of_job(d, f);
+	return d->job && f->job && !is_of_job(n, f);
 }
 
 int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
@@ -107,7 +110,7 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 	struct inode_deferred *d = &n->deferred;
 	int err = 0;
 
-	if (has_other_fence(d, &c->fence))
+	if (has_other_fence(n, &c->fence))
 		err = writeback_commit(fs, c, n);
 	if (err)
 		return err;
@@ -167,7 +170,7 @@ void writeback_discard(struct fs *fs, struct inode *n, int err)
 	inode_unlock(n);
 	n->ops->discard(fs, n);
 	writeback_remove(fs, n);
-	(void)fs->invalidate(n->id, false);
+	(void)kernel_attr_recall(fs, n);
 }
 
 int writeback_check_repeatable(
@@ -210,15 +213,16 @@ int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-typedef bool select_fn(const struct inode_deferred *d, const void *arg);
+typedef bool select_fn(const struct inode *n, const void *arg);
 
-static bool is_due(const struct inode_deferred *d, const void *due_ms)
+static bool is_due(const struct inode *n, const void *due_ms)
 {
-	return d->due_ms <= *(const tally_msec *)due_ms;
+	return n->deferred.due_ms <= *(const tally_msec *)due_ms;
 }
 
-static bool is_under_lock_of(const struct inode_deferred *d, const void *uid)
+static bool is_under_lock_of(const struct inode *n, const void *uid)
 {
+	const struct inode_deferred *d = &n->deferred;
 	const uint32_t holder = *(const uint32_t *)uid;
 
 	if (!d->session)
@@ -248,7 +252,7 @@ static struct inode **collect(
 	{
 		struct inode *n = list_of(p, struct inode, deferred.link);
 
-		if (is_selected(&n->deferred, arg))
+		if (is_selected(n, arg))
 			all[count++] = inode_ref(w->fs->inodes, n);
 	}
 	(void)pthread_mutex_unlock(&w->lock);
@@ -325,6 +329,23 @@ int writeback_sync_locked(
 int writeback_sync_job(struct fs *fs, struct caller *c)
 {
 	return sync_selected(fs, c, is_of_job, &c->fence, commit_or_discard);
+}
+
+static bool is_sibling_of(const struct inode *n, const void *other)
+{
+	return inode_is_sibling(n, other);
+}
+
+static int sync_sibling(struct fs *fs, struct caller *c, struct inode *n)
+{
+	c->has_attr = false; /* they are about to change */
+	return writeback_sync(fs, c, n);
+}
+
+int writeback_sync_siblings(
+    struct fs *fs, struct caller *c, const struct inode *n)
+{
+	return sync_selected(fs, c, is_sibling_of, n, sync_sibling);
 }
 
 static void commit_due(struct writeback *w, tally_msec due_ms)

@@ -25,6 +25,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/core/dir.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
@@ -237,8 +238,10 @@ static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
 	}
 	describe(&o, rq.handle, fi);
 	if (o.fs->cache[rq.handle->inode->space] &&
-	    rq.handle->inode->is_pending)
+	    rq.handle->inode->is_pending) {
 		e.attr_timeout = PENDING_ATTR_MS / 1000.0;
+		kernel_attr_set_lent(rq.handle->inode);
+	}
 	if (fuse_reply_create(req, &e, fi) == -ENOENT) {
 		abandon(&o, rq.handle);
 		inode_forget(o.fs->inodes, e.ino, 1);
@@ -349,6 +352,8 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 		ops_end(&o);
 		return;
 	}
+	if (o.c.fills_pages)
+		kernel_attr_set_paged(h->inode);
 	err = do_read(&o, h, (uint64_t)offset, size, &data);
 	if (err) {
 		ops_done(&o, NULL, NULL, err);

@@ -12,9 +12,13 @@
 
 #include "base/mem.h"
 #include "fs/core/barrier.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
+
+/* The thread that renews the lease may be the one that refreshes a file. */
+enum { REFRESH_MS = 1000 };
 
 /* A blocking request, which outlives its call of the FUSE handler. */
 struct ops_blocked {
@@ -67,13 +71,28 @@ static int ops_lock_commit(
 	return err ? err : handle_check(&o->c, h, false);
 }
 
-/* Move a reader on to the content that has replaced its own. */
+static bool on_is_late(void *until_ms)
+{
+	return tally_clock_mono_ms() >= *(const tally_msec *)until_ms;
+}
+
+/* Move h and the kernel on to the file's present content. */
 static void ops_lock_refresh_file(struct fs *fs, struct handle *h)
 {
-	struct inode *n = h->inode;
+	tally_msec until_ms = tally_clock_mono_ms() + REFRESH_MS;
+	struct caller c = {.identity = CALLER_CHECKED,
+	    .uid = h->uid,
+	    .gid = h->gid,
+	    .interrupted = on_is_late,
+	    .arg = &until_ms,
+	    .fills_pages = true,
+	    .handle = h,
+	    .view = h->view};
 
-	if (n->ops->refresh && n->ops->refresh(fs, h))
-		(void)fs->invalidate(inode_node_id(n, h->view), true);
+	if (!h->inode->ops->refresh)
+		return;
+	h->inode->ops->refresh(fs, &c, h);
+	kernel_attr_refresh(fs, &c, h);
 }
 
 /* After a grant, make later reads observe the newest revision. */

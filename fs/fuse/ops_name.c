@@ -24,6 +24,7 @@
 #include "base/libc.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/core/trimmer.h"
 #include "fs/supervisor/supervisor.h"
 
@@ -50,7 +51,7 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 	/* First, so that the feed can recall what is lent below. */
 	inode_looked_up(o->fs->inodes, n);
 	trimmer_count_lookup(o->fs->trimmer);
-	err = n->ops->getattr(o->fs, &o->c, n, &s);
+	err = kernel_attr_get(o->fs, &o->c, n, &s);
 	if (err) {
 		inode_forget(o->fs->inodes, n->id, 1);
 		return err;
@@ -297,7 +298,7 @@ static void ops_forget_multi(
 
 static int do_getattr(struct ops_call *o, struct inode *n, void *out)
 {
-	return n->ops->getattr(o->fs, &o->c, n, out);
+	return kernel_attr_get(o->fs, &o->c, n, out);
 }
 
 static void reply_attr(

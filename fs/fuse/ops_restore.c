@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "fs/blob/incomplete.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
 
@@ -42,9 +43,11 @@ static struct handle *reopen(
 /* The entry may have changed while no worker followed the feed. */
 static void invalidate(struct inode *n, void *arg)
 {
-	const struct fs *fs = arg;
+	struct fs *fs = arg;
 
-	(void)fs->invalidate(n->id, false);
+	kernel_attr_set_lent(n);
+	kernel_attr_set_paged(n);
+	(void)kernel_attr_recall(fs, n);
 	if (fs->no_open)
 		attr_cache_lend_any(n);
 }

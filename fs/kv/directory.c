@@ -13,6 +13,7 @@
 #include "fs/core/content_cache.h"
 #include "fs/core/dir.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/core/removals.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
@@ -205,7 +206,7 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 		err = TALLY_ENOTFOUND;
 	if (old && err == TALLY_ENOTFOUND &&
 	    inode_detach(fs->inodes, old, c->seen.revision))
-		(void)fs->invalidate(old->id, false);
+		(void)kernel_attr_recall(fs, old);
 	if (old && old != *out && (!err || err == TALLY_ENOTFOUND))
 		inode_drop_name(fs->inodes, old);
 	inode_put(fs->inodes, old);
@@ -372,6 +373,10 @@ static int check_change(
     struct fs *fs, const struct caller *c, struct inode *dir, int err)
 {
 	invalidator_check_history(fs);
+	/* The daemon checks a user's rights before it verifies the parent. They
+	 * may be those at dir's old path, so repeat the call by number. */
+	if ((err == TALLY_EACCES || err == TALLY_ENOTDIR) && !c->by_number)
+		return TALLY_ESTALE;
 	if (err != TALLY_ESTALE && err != TALLY_ENOTFOUND &&
 	    err != TALLY_EEXIST)
 		return err;

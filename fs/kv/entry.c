@@ -10,6 +10,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/core/writeback.h"
 #include "fs/util/invalidation_map.h"
 #include "wire/record/entry.h"
@@ -48,7 +49,7 @@ int entry_check(struct fs *fs, struct caller *c, struct inode *n,
 	if (at->at && at->at == n->ino)
 		n->is_removed = true;
 	(void)inode_detach(fs->inodes, n, 0);
-	(void)fs->invalidate(n->id, false);
+	(void)kernel_attr_recall(fs, n);
 	/* The lookups that follow must not be served from the cache. */
 	(void)attr_cache_catch_up(fs, c, n->space);
 	return TALLY_ESTALE;
@@ -137,6 +138,15 @@ static int fetch_attr(struct fs *fs, struct caller *c, struct inode *n)
 	return n->is_superseded && !was_superseded ? TALLY_ESTALE : 0;
 }
 
+void entry_revalidate(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct tally_attr unused;
+
+	if (!attr_cache_get(fs, n, &unused) && !n->is_removed)
+		(void)fetch_attr(fs, c, n);
+	c->has_attr = true;
+}
+
 /* n->lock is held. */
 static bool reads_old_generation(const struct handle *h)
 {
@@ -177,6 +187,7 @@ bool entry_get_kept(
 	h = choose_handle(c, n);
 	is_kept = !h || reads_old_generation(h);
 	if (is_kept) {
+		n->kernel.is_outdated = true;
 		attr->size = h ? h->snapshot->attr.size : n->attr.kept_size;
 		attr->mtime_ns =
 		    h ? h->snapshot->attr.mtime_ns : n->attr.kept_mtime_ns;
@@ -610,7 +621,7 @@ int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
 
 	if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at)) {
 		/* The repeated call may need a GETATTR, to rebind n. */
-		(void)fs->invalidate(n->id, false);
+		(void)kernel_attr_recall(fs, n);
 		return TALLY_ESTALE;
 	}
 	at.ino = n->ino;

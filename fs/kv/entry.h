@@ -48,6 +48,9 @@ void entry_keep_content(
  * nlink 0 while it is open, and gives TALLY_ESTALE otherwise. */
 int entry_get_attr(struct fs *fs, struct caller *c, struct inode *n,
     struct tally_attr *out) TALLY_MUST_CHECK;
+/* Request n's attributes unless the cache is valid, and set c->has_attr. A
+ * failure is left to the next call on the file. */
+void entry_revalidate(struct fs *fs, struct caller *c, struct inode *n);
 /* Fill *out from attr. With may_cache, the kernel can cache it while valid. */
 void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
     bool may_cache, struct inode_stat *out);

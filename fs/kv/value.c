@@ -53,6 +53,7 @@
 
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 #include "fs/kv/prefetch.h"
@@ -794,7 +795,7 @@ static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return entry_commit_batch(fs, c, n);
 	err = change(fs, &writer, n, NULL,
 	    (struct change){.mode = REMOTE_REPLACE, .is_deferred = true}, true);
-	(void)fs->invalidate(n->id, false);
+	(void)kernel_attr_recall(fs, n);
 	c->seen = writer.seen;
 	return caller_end_deferred(c, &writer, err);
 }
@@ -818,7 +819,8 @@ static void value_retain(struct fs *fs, struct caller *c, struct inode *n)
 	shared_buf_unref(current);
 }
 
-static bool value_refresh(struct fs *fs, struct handle *locked)
+static void value_refresh(
+    struct fs *fs, struct caller *c, struct handle *locked)
 {
 	struct inode *n = locked->inode;
 	struct tally_attr attr;
@@ -830,7 +832,7 @@ static bool value_refresh(struct fs *fs, struct handle *locked)
 	    is_valid && locked->snapshot &&
 	    attr_generation(&locked->snapshot->attr) == attr_generation(&attr));
 	inode_unlock(n);
-	return attr_cache_take_foreign(n) || !is_valid;
+	entry_revalidate(fs, c, n);
 }
 
 /* --- opening and closing */

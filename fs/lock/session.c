@@ -621,8 +621,14 @@ static bool session_poll(struct locks *l, tally_msec timeout_ms)
 		return err == TALLY_EINTR;
 	if (!session_first_wait(l, WAIT_NEW))
 		l->seen = poll.seen;
-	while ((w = session_first_wait(l, WAIT_GRANTED)))
+	while ((w = session_first_wait(l, WAIT_GRANTED))) {
 		session_complete(l, w, 0);
+		/* Renew first. The next poll lists the others again. */
+		if (tally_clock_boot_ms() >= l->renew_ms) {
+			l->seen = UINT64_MAX;
+			return true;
+		}
+	}
 	/* One at a time, so that renewals and undos are not delayed. */
 	w = session_first_wait(l, WAIT_MISSING);
 	if (w && list_empty(&l->undos))

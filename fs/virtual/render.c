@@ -682,8 +682,8 @@ static bool render_is_fresh(struct fs *fs, const struct inode *n,
 {
 	tally_msec age = tally_clock_mono_ms() - last->made_ms;
 
-	/* sendfile(2) stops at the size that the lookup reported, so that
-	 * rendering must still be fresh for the open that follows. */
+	/* tar compares stat(2) with what it then opens, so that rendering
+	 * should still be fresh for the open. */
 	if (need == RENDER_STAT)
 		age *= 2;
 	return age < (tally_msec)n->row->age_ms &&

@@ -15,6 +15,7 @@
 #include "client/client.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/dir.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/past.h"
 #include "fs/virtual/render.h"
@@ -421,6 +422,8 @@ static int file_open(struct fs *fs, struct caller *c, struct handle *h)
 		return err;
 	h->ops = &ops;
 	h->snapshot = text;
+	if (!c->no_wait) /* a restarted worker does not answer reads yet */
+		kernel_attr_cover(h, tally_bytes(text->p, text->len));
 	return 0;
 }
 

@@ -10,7 +10,8 @@ import time
 import pytest
 
 from tallytest import FULL, run
-from tallytest.files import CREATE, assert_same, cat, fork, get, is_running, opened, outcome, put
+from tallytest.files import (CREATE, assert_same, cat, fork, get, is_running, join, opened, outcome,
+                             put)
 from tallytest.mount import Mount
 
 STABLE = """README config cluster/leader/address cluster/self/role cluster/ready cluster/health
@@ -122,6 +123,27 @@ def test_each_copy_of_a_changing_file_is_one_whole_rendering(here, name):
             assert json.loads(text) is not None
         for line in text.splitlines() if name == "metrics/prometheus" else ():
             assert re.match(r"#|[a-z_]+(\{[^}]*\})? [-+0-9.e]+$", line)
+    assert is_running(writer)
+
+
+@pytest.mark.parametrize("name", ["status.json", "ctl/last_error", "ctl/bump"])
+def test_a_rendering_that_changes_during_the_open_is_whole(here, name):
+    """sendfile(2) uses the size from the lookup, and the pages that readers may share."""
+    def churn():
+        for length in itertools.cycle((1, 9, 17)):
+            put(f"{here}/keys/churn", b"1" * length)
+            put(f"{here}/ctl/bump", b"churn\n")
+            outcome(os.mkdir, f"{here}/ctl/{'x' * length}")
+
+    def copy_often():
+        for _ in range(500):
+            with opened(f"{here}/{name}", os.O_RDONLY) as source:
+                with open(os.memfd_create("copy"), "rb") as copy:
+                    sendfile(source, copy.fileno())
+                    assert_same(os.pread(copy.fileno(), 1 << 20, 0), os.pread(source, 1 << 20, 0))
+
+    writer = fork(churn)
+    join(*(fork(copy_often) for _ in range(3)))
     assert is_running(writer)
 
 

@@ -7,7 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tallytest import run
 from tallytest.files import APPEND, CREATE, fails, get, opened, outcome, put
+from tallytest.mount import start_remote
 
 
 @pytest.fixture
@@ -99,3 +101,15 @@ def test_a_new_directory_at_the_old_path_is_left_alone(here, there, top, move, c
     there.catch_up()
     assert os.listdir(f"{top}/b") == ["name"]
     assert get(f"{successor}/name") == b"theirs"
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("successor", ["mkdir", "touch"])
+def test_the_rights_at_the_old_path_do_not_matter(sandbox, remote_cluster, successor):
+    """The daemon checks those of a key's owner, before it notices that the path is outdated."""
+    root = start_remote(sandbox, remote_cluster, "root")
+    run("mkdir", "-m", "777", successor, cwd=f"{root}/keys")
+    os.chdir(f"{start_remote(sandbox, remote_cluster, 'owned', owner='nobody')}/keys/{successor}")
+    run("sh", "-ec", "mv $0 $0.moved; $0 $0", successor, cwd=f"{root}/keys")
+    os.mkdir("new")
+    assert os.listdir() == ["new"]

@@ -258,7 +258,7 @@ START_TEST(a_pending_file_keeps_its_name_until_it_is_stored)
 }
 END_TEST
 
-START_TEST(an_unshared_name_gets_a_new_inode_while_it_is_open)
+START_TEST(an_unshared_name_always_gets_a_new_inode)
 {
 	struct inode_where w = {.name = "README",
 	    .row = tree_child(tree_root(), "README"),
@@ -269,8 +269,6 @@ START_TEST(an_unshared_name_gets_a_new_inode_while_it_is_open)
 	w.parent = keys->parent;
 	first = inode_enter(table, &w);
 	ck_assert_uint_eq(first->id, tree_id(w.row));
-	ck_assert_ptr_eq(inode_enter(table, &w), first);
-	first->opens = 1;
 	ck_assert_ptr_ne(inode_enter(table, &w), first);
 	inode_table_free(table);
 }
@@ -331,7 +329,7 @@ int main(void)
 	    directories_moved_into_each_other_form_no_cycle,
 	    a_directory_that_becomes_explicit_keeps_its_identity,
 	    a_pending_file_keeps_its_name_until_it_is_stored,
-	    an_unshared_name_gets_a_new_inode_while_it_is_open,
+	    an_unshared_name_always_gets_a_new_inode,
 	    a_rollback_lets_inode_numbers_be_reused,
 	    the_content_cache_evicts_the_least_recently_used};
 

@@ -8,6 +8,7 @@
 
 #include "fs/core/attr_cache.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/kernel_attr.h"
 #include "fs/util/invalidation_map.h"
 
 enum { DIR_INO = 5, FILE_INO, OTHER_INO, INOS };
@@ -54,6 +55,7 @@ static struct inode *lend(
 	attr_cache_set(&fs, n, &attr,
 	    &(struct caller_seen){10, tally_clock_mono_ms() + 1}, false);
 	ck_assert(attr_cache_lend(&fs, n, &attr));
+	kernel_attr_set_lent(n);
 	return n;
 }
 

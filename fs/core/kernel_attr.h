@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The kernel's copy of a file's attributes, and above all of its size.
+ *
+ * lseek(SEEK_END) and reads from the page cache request the attributes, but
+ * then use that copy. The kernel does not update it from a reply if the inode
+ * was invalidated since the request began (attr_version in fs/fuse/inode.c),
+ * and does not ask again. A needless invalidation, from any thread, can
+ * therefore make the holder of a lock write at the file's old end.
+ *
+ * Invariants:
+ *
+ * 1. An inode is invalidated only to take back what a reply has given: a
+ *    *loan*, which is the right to cache, or a size that is known to be old.
+ * 2. A file that changes while it is open is not lent until its last close.
+ *    So nothing can cancel the reply that carries its new size.
+ * 3. A barrier (barrier.h) ends the loans of all open files.
+ *
+ * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
+ * copy without a request. For them, a lock raises the size of its own file.
+ * FUSE has no notification that lowers it, but a short read does.
+ *
+ * All functions are thread-safe, and take inode.lock.
+ */
+#ifndef TALLY_FS_CORE_KERNEL_ATTR_H
+#define TALLY_FS_CORE_KERNEL_ATTR_H
+
+#include "fs/core/handle.h"
+
+/* Call n's getattr operation for a reply to the kernel, and record the loan. */
+int kernel_attr_get(struct fs *fs, struct caller *c, struct inode *n,
+    struct inode_stat *out) TALLY_MUST_CHECK;
+/* Record a loan that was made in another way. */
+void kernel_attr_set_lent(struct inode *n);
+/* Record a read that fills n's pages. */
+void kernel_attr_set_paged(struct inode *n);
+
+/* End n's loan, if it has one. Does not block. Returns 0 or -errno, which is
+ * -ENOENT if the kernel does not know n yet. */
+int kernel_attr_recall(struct fs *fs, struct inode *n);
+/* The same for an open file at a barrier. */
+void kernel_attr_expire(struct fs *fs, struct inode *n);
+
+/* After a lock on h, drop the file's pages and raise its size, if necessary.
+ * Blocks on the daemon and the dropper. If the file cannot be read, the size
+ * remains until the kernel requests it. */
+void kernel_attr_refresh(struct fs *fs, struct caller *c, struct handle *h);
+/* Raise the size of h's view to that of the content that h is being opened
+ * with, which may be newer than the lookup. Can block on the dropper. */
+void kernel_attr_cover(struct handle *h, struct tally_bytes content);
+
+#endif

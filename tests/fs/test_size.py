@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The size of an open file after a lock: cases that test_model.py draws rarely or never.
+fs/core/kernel_attr.h has their causes."""
+import fcntl
+import os
+import uuid
+
+import pytest
+
+from tallytest.files import APPEND, fork, is_running, opened, put
+
+
+@pytest.fixture
+def name(here, there, space):
+    """A file of 1000 bytes."""
+    name = f"{space}/{uuid.uuid4()}"
+    put(f"{here}/{name}", os.urandom(1000))
+    there.catch_up()
+    return name
+
+
+def test_an_append_under_the_lock_reports_its_offset(here, there, name):
+    with opened(f"{here}/{name}", APPEND) as fd:
+        put(f"{there}/{name}", os.urandom(500), APPEND)
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        os.write(fd, b"record")
+        assert os.lseek(fd, 0, os.SEEK_CUR) == 1506
+
+
+def test_a_file_has_shrunk_and_grown_since_its_pages_were_read(here, there, name):
+    with opened(f"{here}/{name}", os.O_RDWR) as fd, opened(f"{here}/{name}", os.O_RDONLY) as reader:
+        os.read(reader, 1)
+        for size in 10, 500:
+            os.truncate(f"{there}/{name}", size)
+            here.catch_up()
+            os.pread(fd, 1, 0)
+        assert os.lseek(fd, 0, os.SEEK_END) == 500
+
+
+@pytest.mark.parametrize("flags", [os.O_RDONLY, os.O_RDWR])
+@pytest.mark.parametrize("suffix", ["", ".lock"])
+def test_other_processes_do_not_disturb_the_holder(here, there, name, flags, suffix):
+    def repeat(call, *arguments):
+        while True:
+            call(*arguments)
+
+    others = [fork(repeat, os.fsync, os.open(here, os.O_RDONLY)),  # a barrier, like any lock
+              fork(repeat, os.stat, f"{here}/{name}")]
+    fd, lock = os.open(f"{here}/{name}", flags), os.open(f"{here}/{name}{suffix}", flags | os.O_CREAT)
+    for size in (n * 7919 % 5000 for n in range(int(os.environ.get("TEST_STEPS") or 50))):
+        os.truncate(f"{there}/{name}", size)
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert os.lseek(fd, 0, os.SEEK_END) == size
+        fcntl.flock(lock, fcntl.LOCK_UN)
+    assert all(map(is_running, others))
