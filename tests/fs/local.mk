@@ -87,6 +87,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_rules.py \
 	tests/fs/test_service.py \
 	tests/fs/test_signals.py \
+	tests/fs/test_size.py \
 	tests/fs/test_survive.py \
 	tests/fs/test_timeout.py \
 	tests/fs/test_unlink_open.py \
@@ -97,7 +98,9 @@ dist_check_SCRIPTS += \
 EXTRA_DIST += \
 	tests/fs/conftest.py \
 	tests/fs/conf_client.py \
+	tests/fs/drawn.py \
 	tests/fs/lock_clients.py \
+	tests/fs/lock_descriptors.py \
 	tests/fs/permissions_cases.py \
 	tests/fs/rules.txt \
 	$(END)

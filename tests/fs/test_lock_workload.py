@@ -7,7 +7,9 @@ Each job draws a lock, a way to take it, a key and a route to the data. It incre
 changes another file. It may also *displace* the lock file: replace it, remove it, or rename its
 directory. As on a local disk, a flock of the new file then succeeds. So where flock is in use, a
 job displaces the file only after its other work, and a job that finds that flock has given it a
-displaced file holds that lock without touching the data."""
+displaced file holds that lock without touching the data.
+
+The jobs of lock_descriptors.py run beside them, with each kind of client."""
 import contextlib
 import itertools
 import os
@@ -19,11 +21,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import tallyfs
+from drawn import NEIGHBOUR, new_cluster, start_mount
 from lock_clients import (PATIENCE_S, Cli, Failed, Libtally, Login, Mounted, Python, Shell, View,
                           split)
+from lock_descriptors import SharedFile, run_jobs
 
 from tallytest import DEADLINE_S, FULL, require, run, seed, wait_for
-from tallytest.mount import Mount, start_remote, tls_cluster
+from tallytest.conditions import CLIENTS, FORCED_WAITS, NODES, STORES, deal
+from tallytest.files import fork, join
+from tallytest.mount import Mount
 
 SECONDS = float(os.environ.get("TEST_SECONDS") or (60 if FULL else 0))
 ROUND_S = 3
@@ -58,10 +64,11 @@ def now():
 
 
 class Site:
-    """Three nodes, with each kind of key and mount. `admin` is the test's own client."""
+    """One or three nodes, with each kind of key and mount. `admin` is the test's own client."""
 
-    def __init__(self, sandbox):
-        self.cluster = cluster = tls_cluster(sandbox).start()
+    def __init__(self, sandbox, role, store, forced_waits):
+        size = 1 if role == "alone" else 3
+        self.cluster = cluster = new_cluster(sandbox, size, store, forced_waits).start()
         self.urls = {node: node.url() for node in cluster}
         self.admin = sandbox.enter_context(Python.open(Login(cluster.sockets, None, None)))
         self.keys = {
@@ -70,15 +77,25 @@ class Site:
             "prefix key": sandbox.write("prefix", cluster[1].create_key("--prefix", "app/"))}
         for space in SPACES:
             self.mkdir(f"/{space}/app")
-        lease = f"lease={PATIENCE_S}"
+        cluster[1].tally("tenant", "create", NEIGHBOUR)
+        for space in SPACES:
+            cluster[1].api.post("fs/mkdir", {"space": space, "path": "app"}, X_Tally_Tenant=NEIGHBOUR)
+        nodes = itertools.cycle(reversed(cluster.nodes))
+
+        def mount(name, client, *options, **limits):
+            return start_mount(cluster, next(nodes), name, client, f"lease={PATIENCE_S}", *options,
+                               **limits)
+
         self.views = [
-            View(Mount(sandbox, cluster[2], "local2", lease).start(), "/"),
-            View(Mount(sandbox, cluster[3], "local3", lease).start(), "/"),
-            View(start_remote(sandbox, cluster, "remote", lease, node=cluster[1]), "/"),
-            View(start_remote(sandbox, cluster, "prefixed", lease, node=cluster[2],
-                              prefix="app/"), "/"),
-            View(start_remote(sandbox, cluster, "subdir", lease, "subdir=keys/app",
-                              node=cluster[3], prefix="app/"), "/keys/app/")]
+            View(mount("local1", "root"), "/"),
+            View(mount("local2", "root"), "/"),
+            View(mount("remote", "key"), "/"),
+            View(mount("prefixed", "key", prefix="app/"), "/"),
+            View(mount("subdir", "key", "subdir=keys/app", prefix="app/"), "/keys/app/")]
+        self.mounts = {  # by tenant, for the jobs that use descriptors
+            "default": [view.mount for view in self.views if view.root == "/"] + [
+                mount(client, client) for client in CLIENTS if client in ("user", "owner")],
+            NEIGHBOUR: [mount(f"neighbour{n}", "tenant", tenant=NEIGHBOUR) for n in (1, 2)]}
 
     def login(self, key, nodes):
         if key == "socket":
@@ -269,9 +286,21 @@ class Round:
         for name, value in self.initial.items():
             if value:
                 site.admin.write(name, value)
+        self.shared = [[SharedFile(rng, tenant, site.mounts[tenant], space, f"{top}.{space}")
+                        for space in ("blobs", rng.choice(["keys", "cache"]))]
+                       for tenant in ["default", NEIGHBOUR][:rng.randint(1, 2)]]
         site.settle()
 
     def run(self):
+        cluster, standbys = self.site.cluster, []
+        if self.fault == "lag":  # two voters would not outlast the other faults
+            standbys = [self.laggard] * self.rng.randrange(2)
+        elif not self.fault:
+            standbys = cluster.followers()[:1]
+        for node in standbys:
+            cluster.assign(node, "standby")
+        children = [fork(run_jobs, random.Random(self.rng.random()), files, ROUND_S, self.fault)
+                    for files in self.shared]
         with ThreadPoolExecutor(WORKERS) as pool:
             workers = [pool.submit(self.worker, n, random.Random(self.rng.random()))
                        for n in range(WORKERS)]
@@ -281,6 +310,9 @@ class Round:
                 self.is_over.set()
         for worker in workers:
             worker.result()
+        join(*children)
+        for node in standbys:
+            cluster.assign(node, "voter")
         self.final = {name: self.site.admin.read(name) for name in self.initial}
         return self
 
@@ -395,7 +427,11 @@ def report(rounds):
 
 def test_jobs_under_all_kinds_of_lock_count_once_and_do_not_overlap(sandbox):
     require("flock")
-    the_seed, site = seed(), Site(sandbox)
+    the_seed = seed()
+    drawn, = deal(random.Random(the_seed), 1, role=NODES, store=STORES, forced_waits=FORCED_WAITS)
+    print(drawn)
+    site = Site(sandbox, **drawn)
+    faults = [None, None if drawn["role"] == "alone" else "lag", "pause", "kill"]
     mounts = [view.mount.name for view in site.views]
     wanted = {"flock", *BY_NAME, *site.keys, *mounts, *SPACES, *CHANGES, *DISPLACEMENTS,
               *(f"via {route}" for route in [*mounts, "cli", *LIBRARIES])}
@@ -403,7 +439,7 @@ def test_jobs_under_all_kinds_of_lock_count_once_and_do_not_overlap(sandbox):
     while (missing := wanted - set(successes)) or now() < end:
         assert now() < end + DEADLINE_S, f"no job has succeeded with {missing}"
         rounds = [Round(site, f"app/{n}", fault, random.Random(f"{the_seed}/{n}")).run()
-                  for fault, n in zip([None, "lag", "pause", "kill"], numbers)]
+                  for fault, n in zip(faults, numbers)]
         for each in rounds:
             counted = [job for job in each.jobs if job.accesses and not job.error]
             print(f"{each.top}: {len(counted)} of {len(each.jobs)} jobs counted, with "
@@ -412,5 +448,5 @@ def test_jobs_under_all_kinds_of_lock_count_once_and_do_not_overlap(sandbox):
         if lines := report(rounds):
             pytest.fail("\n".join([f"TEST_SEED={the_seed}", *lines]), pytrace=False)
     print("Successful jobs:", dict(sorted(successes.items())))
-    for view in site.views:  # the sandbox would kill the restarted nodes first
-        view.mount.stop()
+    for mount in Mount.active:  # the sandbox would kill the restarted nodes first
+        mount.stop()

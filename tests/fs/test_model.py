@@ -1,32 +1,48 @@
 # SPDX-License-Identifier: Apache-2.0
 """Random operations give the same results and the same tree on mounts as in a local
-directory. TEST_SEED selects another run, and TEST_STEPS lengthens it.
+directory. TEST_SEED selects other runs and conditions, and TEST_STEPS lengthens them.
+
+Two hosts take turns under a lock, and their files stay open meanwhile. Periods in which they work
+on a tree of names alternate with periods in which they share two files.
 
 A lookup refreshes what a mount and its kernel know of a name, and so hides defects. Only the
 operations and an occasional comparison look up paths in a mount; all choices use the local tree."""
 import collections
 import contextlib
 import fcntl
-import hashlib
+import io
 import os
 import random
 import re
 import shutil
 import stat
+import sys
 
 import pytest
+from drawn import (NEIGHBOUR, TENANT, USER, brief, can_write, draw_call, new_cluster, range_lock,
+                   start_mount)
 
 from tallytest import run, seed
 from tallytest.client import acting_as
-from tallytest.files import APPEND, CREATE, RENAME_NOREPLACE, exchange, get, outcome, put, rename2
-from tallytest.mount import CAN_RESEND, Mount, start_remote_tree
+from tallytest.conditions import CLIENTS, FORCED_WAITS, NODES, STORES, contents, deal, draw_size
+from tallytest.files import (APPEND, CREATE, RENAME_NOREPLACE, exchange, fork, get, join, outcome,
+                             put, rename2)
+from tallytest.mount import CAN_RESEND, VALUE_MAX
 
-STEPS = int(os.environ.get("TEST_STEPS") or 600)
-STEPS_PER_COMPARISON = 100
-USER = 1234
-Handle = collections.namedtuple("Handle", "flags fds")  # a descriptor in each tree
-FLAGS = [os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_RDWR | os.O_CREAT, os.O_RDWR | os.O_APPEND,
-         CREATE, APPEND, os.O_RDWR | os.O_CREAT | os.O_EXCL]
+STEPS = int(os.environ.get("TEST_STEPS") or 1000)
+STEPS_PER_PERIOD = 125
+RUNS = 5
+FLAGS = [os.O_RDONLY, os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_RDWR | os.O_CREAT,
+         os.O_RDWR | os.O_APPEND, CREATE, APPEND, os.O_RDWR | os.O_CREAT | os.O_EXCL]
+
+
+class Handle:
+    """A descriptor in each tree."""
+
+    def __init__(self, flags, fds):
+        self.flags, self.fds, self.inode = flags, fds, os.fstat(fds[0]).st_ino
+        self.may_hold_truncation = bool(flags & os.O_TRUNC)
+        self.may_keep_old_content = False
 
 
 def attributes(path):
@@ -62,12 +78,6 @@ def rename_noreplace(old, new):
     rename2(old, new, RENAME_NOREPLACE)
 
 
-def brief(result):
-    if isinstance(result, bytes):
-        return f"{len(result)} bytes, {hashlib.md5(result).hexdigest()}"
-    return result
-
-
 def describe(root):
     tree = {}
     for directory, dirs, files in os.walk(root):
@@ -83,9 +93,9 @@ class Host:
     def __init__(self, mount, top, key):
         os.makedirs(f"{top}/tree", exist_ok=True)
         self.mount, self.root, self.key = mount, f"{top}/tree", f"{key}/tree"
-        self.lock = os.open(f"{top}/lock", os.O_RDWR | os.O_CREAT)
+        self.lock = os.open(f"{top}/lock", os.O_RDWR | os.O_CREAT, 0o666)
         self.directories = []  # open ones, as a descriptor in each tree
-        self.has_crashed = False
+        self.handles, self.has_crashed = [], False
 
     def finish_closes(self):
         """close(2) does not wait until a truncation is stored, but the next request does."""
@@ -102,21 +112,23 @@ class Host:
                 os.close(fd)
 
 
-def local_host(sandbox, node, space, key):
-    mount = Mount(sandbox, node, f"on-{node.name}", "allow_other").start().wait_until_caching()
-    return Host(mount, f"{mount}/{space}/{key}", key)
-
-
 class Trees:
     """A local directory, and one that the hosts take turns to use. Each call is printed."""
 
-    def __init__(self, sandbox, space, hosts):
-        self.local, self.saved = sandbox.dir / "tree", sandbox.dir / "saved"
-        self.space, self.hosts, self.host = space, hosts, hosts[0]
-        self.handles, self.saved_revision = [], None
-        self.random = random.Random(f"{seed()} {space} {self.host.key}")
+    def __init__(self, directory, rng, api, tenant, space, hosts):
+        self.local, self.saved = directory / "tree", directory / "saved"
+        self.random, self.api, self.tenant, self.space = rng, api, tenant, space
+        self.hosts, self.host = hosts, hosts[0]
+        self.saved_revision = None
+        self.locked = None  # the Handle that has the lock, and the call that took it
+        self.just_locked = None  # that Handle, during the next step
+        self.shares_files = False
         self.new_names = collections.deque("a", maxlen=3)  # from renames and links
         self.local.mkdir()
+
+    @property
+    def handles(self):
+        return self.host.handles
 
     def origins(self):
         """Return the same directory in each tree: the root, or an open one, wherever it is now."""
@@ -126,6 +138,9 @@ class Trees:
 
     def paths(self, suits, origins=None):
         """Return a random name in each tree. Usually, suits() is true of the local one."""
+        if self.shares_files:
+            name = self.random.choice("xxxy")
+            return [f"{self.local}/{name}", f"{self.host.root}/{name}"]
         origins = origins or self.origins()
         for attempt in range(self.random.choice((1, 30, 30, 30, 30))):
             name = "/".join(self.random.choices("abcd", k=self.random.choice((1, 2, 2, 3, 3))))
@@ -134,10 +149,6 @@ class Trees:
             if suits(f"{origins[0]}/{name}"):
                 break
         return [f"{origin}/{name}" for origin in origins]
-
-    def data(self):
-        size = self.random.choice((0, 1, 5, 100, 512, 513, 4096, 5000, 65536, 65537, 100000))
-        return self.random.randbytes(1) * size
 
     def both(self, name, call, *pairs):
         """Make the call in both trees, and require the same result or errno."""
@@ -165,6 +176,22 @@ class Trees:
         fds = self.open(flags, paths)
         if fds:
             self.handles.append(Handle(flags, fds))
+        if flags & os.O_TRUNC:
+            self.record_replacement(paths[0])
+
+    def record_replacement(self, path):
+        """Earlier readers keep the old content until they lock or sync their descriptor."""
+        inode = os.stat(path).st_ino if os.path.isfile(path) else None
+        for h in (h for host in self.hosts for h in host.handles):
+            h.may_keep_old_content |= h.inode == inode and not can_write(h.flags)
+
+    def store_truncations(self):
+        """Until it is stored, only the writers of a value see an O_TRUNC."""
+        for h in self.handles:
+            if h.may_hold_truncation:
+                self.both("fsync", os.fsync, h.fds)
+                h.may_hold_truncation = False
+                self.record_replacement(f"/proc/self/fd/{h.fds[0]}")
 
     def open_directory(self):
         """With O_PATH, the mount is not told, just as for a working directory."""
@@ -174,40 +201,42 @@ class Trees:
             self.host.directories.append(fds)
             self.host.close_directories(keep=3)
 
-    def close(self, handle):
+    def close(self, handle, host=None):
         self.both("close", os.close, handle.fds)
-        self.handles.remove(handle)
+        (host or self.host).handles.remove(handle)
+        if self.locked and self.locked[0] is handle:
+            self.locked = None
+
+    def close_file(self):
+        if self.handles:
+            handle = self.random.choice(self.handles)
+            if handle.may_hold_truncation:
+                self.record_replacement(f"/proc/self/fd/{handle.fds[0]}")
+            self.close(handle)
 
     def close_files(self):
-        for handle in list(self.handles):
-            self.close(handle)
-        self.host.finish_closes()
+        for host in self.hosts:
+            for handle in list(host.handles):
+                self.close(handle, host)
+            host.finish_closes()
 
     def use_handle(self):
         if not self.handles:
             return
-        h, what = self.random.choice(self.handles), self.random.randrange(6)
-        access = h.flags & os.O_ACCMODE
-        if what == 0 and access != os.O_RDONLY:
-            body, at = self.data(), self.random.choice((0, 3, 600, 70000))
-            if h.flags & os.O_APPEND:
-                self.both("append", lambda fd: os.write(fd, body), h.fds)
-            else:
-                self.both(f"pwrite at {at}", lambda fd: os.pwrite(fd, body, at), h.fds)
-        elif what == 1 and access != os.O_RDONLY:
-            size = self.random.choice((0, 3, 1000, 80000))
-            self.both(f"ftruncate to {size}", lambda fd: os.ftruncate(fd, size), h.fds)
-        elif what == 2 and access == os.O_RDWR:
-            self.both("pread", lambda fd: os.pread(fd, 300000, 0), h.fds)
-        elif what == 3:
+        h = self.random.choice(self.handles)
+        name, call = draw_call(self.random, self.space, self.tenant, h.fds[0], h is self.just_locked)
+        if self.random.random() < 0.05:
+            name, call = "fchmod", lambda fd: os.fchmod(fd, 0o640)
+        if sum(each.inode == h.inode for each in self.handles) > 1:
+            self.store_truncations()
+        if h.may_keep_old_content:
             self.both("fsync", os.fsync, h.fds)
-        elif what == 4:
-            self.both("fchmod", lambda fd: os.fchmod(fd, 0o640), h.fds)
-        else:
-            self.close(h)
+            h.may_keep_old_content = False
+        self.both(name, call, h.fds)
 
     def use_name(self):
-        body, size = self.data(), self.random.choice((0, 7, 3000))
+        size = draw_size(self.random, self.space)
+        body = contents(self.random, self.tenant, size)
         mode = self.random.choice((0o600, 0o755, 0o444))
         if os.geteuid():  # the trees must stay accessible
             mode |= 0o700
@@ -221,14 +250,22 @@ class Trees:
             "truncate": lambda p: os.truncate(p, size),
             "utime": lambda p: (os.utime(p, ns=(0, 12345)), os.stat(p).st_mtime_ns),
             "listdir": lambda p: sorted(os.listdir(p)),
+            "stat": attributes,
+            "read": get,
         }
-        if not self.handles:  # otherwise, a truncation may be pending
-            calls.update(stat=attributes, read=get)
-        name = self.random.choice(list(calls))
+        name = self.random.choice(
+            ["write", "append", "truncate", "stat", "read"] if self.shares_files else list(calls))
         suits = {"write": is_writable, "append": is_writable, "symlink": is_free,
                  "truncate": os.path.isfile, "read": os.path.isfile,
                  "rmdir": os.path.isdir, "listdir": os.path.isdir}
-        self.both(name, calls[name], self.paths(suits.get(name, os.path.lexists)))
+        paths = self.paths(suits.get(name, os.path.lexists))
+        if name in ("stat", "read", "write"):
+            self.store_truncations()
+        if name == "append" and self.space != "blobs" and os.path.isfile(paths[0]):
+            body = body[:VALUE_MAX - os.path.getsize(paths[0])]
+        self.both(name, calls[name], paths)
+        if name == "write":
+            self.record_replacement(paths[0])
 
     def make_directory(self):
         self.both("mkdir", os.mkdir, self.paths(is_free))
@@ -250,13 +287,34 @@ class Trees:
         if targets[0].startswith(f"{self.local}/") and exists(targets[0]):
             self.new_names.append(os.path.relpath(targets[0], self.local))
 
+    def end_turn(self):
+        """An unlock stores the writes that its lock covers, even those to other files."""
+        self.store_truncations()
+        if self.locked:
+            handle, lock = self.locked
+            self.both("unlock", lambda fd: lock(fd, fcntl.LOCK_UN), handle.fds)
+            self.locked = None
+        else:
+            for handle in (h for h in self.handles if can_write(h.flags)):
+                self.both("fsync", os.fsync, handle.fds)
+        self.host.finish_closes()
+
     def change_host(self):
-        """Files are closed first, since open ones differ from local ones by design."""
-        host = self.random.choice(self.hosts)
-        if host is not self.host:
-            self.close_files()
-            self.host = host
-            host.catch_up()
+        self.end_turn()
+        self.just_locked = None
+        self.host = self.random.choice(self.hosts)
+        print("turn of", self.host.mount)
+        # Hosts do not share a removed file.
+        for handle in [h for h in self.handles if not os.fstat(h.fds[0]).st_nlink]:
+            self.close(handle)
+        if not self.handles or self.random.random() < 0.3:
+            self.host.catch_up()
+            return
+        handle, lock = self.random.choice(self.handles), self.random.choice((fcntl.flock, range_lock))
+        operation = fcntl.LOCK_EX if can_write(handle.flags) else fcntl.LOCK_SH
+        self.both(lock.__name__, lambda fd: lock(fd, operation), handle.fds)
+        self.locked, handle.may_keep_old_content = (handle, lock), False
+        self.just_locked = handle
 
     def save_or_revert(self):
         """Remember the present state, or return to the remembered one."""
@@ -264,14 +322,13 @@ class Trees:
             return
         self.close_files()
         self.host.catch_up()
-        api = self.host.mount.node.api
         if self.saved_revision is None:
-            self.saved_revision = int(api.expect(200, "GET", "fs/stat").headers["X-Tally-Revision"])
+            self.saved_revision = self.api.expect(200, "GET", "fs/stat").revision
             print("save revision", self.saved_revision)
             run("cp", "-a", self.local, self.saved)
             return
         selection = {"space": self.space, "path": self.host.key, "since": self.saved_revision}
-        response = api.request("POST", "revert", {**selection, "yes": True})
+        response = self.api.request("POST", "revert", {**selection, "yes": True})
         print(response)
         assert response.status == 200 or "no change that you may see" in response.text
         for host in self.hosts:  # the local directories are about to be replaced
@@ -289,12 +346,19 @@ class Trees:
             self.host.has_crashed = True
 
     def step(self):
-        weights = {self.use_name: 40, self.use_two_names: 40, self.make_directory: 5,
-                   self.open_file: 5, self.use_handle: 15, self.open_directory: 4,
-                   self.save_or_revert: 1.5}
-        if self.random.random() < (0.2 if self.handles else 0.6):
-            self.change_host()
-        self.random.choices(list(weights), weights.values())[0]()
+        if self.shares_files:
+            weights = {self.change_host: 20, self.use_name: 8, self.open_file: 12,
+                       self.use_handle: 70, self.close_file: 3}
+        else:
+            weights = {self.use_name: 40, self.use_two_names: 40, self.make_directory: 5,
+                       self.open_file: 5, self.use_handle: 15, self.close_file: 3,
+                       self.open_directory: 4, self.save_or_revert: 1.5}
+            if self.random.random() < (0.2 if self.handles else 0.6):
+                self.change_host()
+        action, = self.random.choices(list(weights), weights.values())
+        action()
+        if action != self.change_host:
+            self.just_locked = None
 
     def compare(self):
         """Close all files, and return the number of entries."""
@@ -310,31 +374,67 @@ class Trees:
             self.step()
             if step in (STEPS // 4, 3 * STEPS // 4):
                 self.crash_worker()
-            if step % STEPS_PER_COMPARISON == 0:
+            if step % STEPS_PER_PERIOD == 0:
                 sizes.append(self.compare())
+                self.shares_files = not self.shares_files
         assert max(sizes) > 3
 
 
-def test_one_mount_agrees_with_a_local_tree(sandbox, shared_node, space):
-    """Files stay open for longer than with two."""
-    Trees(sandbox, space, [local_host(sandbox, shared_node, space, "one")]).run()
+def prepare(cluster, node, rng, tenant, space, client, as_user=False, has_prefix=False,
+            has_subdir=False):
+    """Start two mounts, and return a function that compares them with a local tree. The first
+    is the client's on `node`. The second is on the leader, and may be root's instead."""
+    sandbox, leader = cluster.sandbox, cluster.leader()
+    api = sandbox.enter_context(leader.client(tenant=tenant))
+    directory = sandbox.dir / tenant
+    directory.mkdir()
+    if tenant != "default":
+        leader.api.post("admin/tenant/create", {"tenant": tenant})
+    api.post("fs/mkdir", {"space": space, "path": "app"})
+    as_user = os.geteuid() == 0 and (as_user or client in ("user", "owner"))
+    if as_user:
+        os.chown(directory, USER, USER)
+        api.post("fs/setattr", {"space": space, "path": "app", "uid": USER, "gid": USER})
+    first = start_mount(cluster, node, f"{tenant}1", client, *[f"subdir={space}/app"] * has_subdir,
+                        tenant=tenant, prefix="app/" * has_prefix)
+    second = start_mount(cluster, leader, f"{tenant}2", rng.choice(["root", client]), tenant=tenant)
+
+    def compare():
+        with acting_as(USER, []) if as_user else contextlib.nullcontext():
+            hosts = [Host(first, first if has_subdir else f"{first}/{space}/app", "app"),
+                     Host(second, f"{second}/{space}/app", "app")]
+            Trees(directory, rng, api, tenant, space, hosts).run()
+
+    return compare
 
 
-@pytest.mark.parametrize("space, as_user, has_prefix, has_subdir", [
-    ("keys", False, False, False), ("keys", True, True, False),
-    ("cache", True, False, True), ("blobs", False, True, True)])
-def test_two_mounts_agree_with_a_local_tree(sandbox, remote_cluster, space, as_user, has_prefix,
-                                            has_subdir):
-    """One is on the leader's socket. The other has an ordinary key, and uses a follower."""
-    key = "user" if as_user else "root"
-    leader = remote_cluster.leader()
-    remote, top = start_remote_tree(sandbox, remote_cluster, "remote", space, key,
-                                    has_prefix=has_prefix, has_subdir=has_subdir)
-    hosts = [Host(remote, top, key), local_host(sandbox, leader, space, key)]
-    trees = Trees(sandbox, space, hosts)
-    with contextlib.ExitStack() as stack:
-        if as_user and os.geteuid() == 0:
-            for path in sandbox.dir, trees.local, hosts[0].root:
-                os.chown(path, USER, USER)
-            stack.enter_context(acting_as(USER, []))
-        trees.run()
+def compare_quietly(compare):
+    """Print the calls only after a failure, so that they are not mixed with the test's own."""
+    try:
+        with contextlib.redirect_stdout(io.StringIO()) as calls:
+            compare()
+    except BaseException:
+        print(calls.getvalue(), file=sys.stderr)
+        raise
+
+
+@pytest.mark.parametrize("number", range(RUNS))
+def test_two_hosts_agree_with_a_local_tree(sandbox, number):
+    the_seed, either = seed(), [False, True]
+    drawn = deal(random.Random(the_seed), RUNS, client=CLIENTS, role=NODES, store=STORES,
+                 forced_waits=FORCED_WAITS, space=["keys", "cache", "blobs", "blobs", "blobs"],
+                 has_company=either, as_user=either, has_prefix=either, has_subdir=either)[number]
+    print(drawn)
+    role, store, rng = drawn.pop("role"), drawn.pop("store"), random.Random(f"{the_seed}/{number}")
+    cluster = new_cluster(sandbox, 1 if role == "alone" else 2,
+                          store if drawn["space"] == "blobs" else "disk", drawn.pop("forced_waits"))
+    cluster.keep_leader().start()
+    node = cluster.leader() if role in ("alone", "leader") else cluster.followers()[0]
+    if role == "standby":
+        cluster.assign(node, role)
+    company = []
+    if drawn.pop("has_company"):
+        company += [fork(compare_quietly, prepare(cluster, node, random.Random(rng.random()),
+                                                  NEIGHBOUR, drawn["space"], "tenant"))]
+    prepare(cluster, node, rng, TENANT if drawn["client"] == "tenant" else "default", **drawn)()
+    join(*company)
