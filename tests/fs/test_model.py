@@ -186,10 +186,13 @@ class Trees:
             h.may_keep_old_content |= h.inode == inode and not can_write(h.flags)
 
     def store_truncations(self):
-        """Until it is stored, only the writers of a value see an O_TRUNC."""
+        """Until it is stored, only the writers of a value see an O_TRUNC. And until the
+        value is changed in place, that descriptor's first write would replace it once more."""
         for h in self.handles:
             if h.may_hold_truncation:
                 self.both("fsync", os.fsync, h.fds)
+                size = os.fstat(h.fds[0]).st_size
+                self.both("ftruncate", lambda fd: os.ftruncate(fd, size), h.fds)
                 h.may_hold_truncation = False
                 self.record_replacement(f"/proc/self/fd/{h.fds[0]}")
 
