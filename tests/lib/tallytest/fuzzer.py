@@ -24,6 +24,7 @@ from urllib.parse import quote
 
 from . import openapi
 from .client import JSON, Client
+from .conditions import FORCED_WAITS, deal
 from .files import NOBODY
 from .generator import FILES, ROUTES, Generator, Memory, Request, members
 from .node import Cluster
@@ -168,6 +169,9 @@ class Fuzzer:
         self.cluster = Cluster(sandbox, 3, symmetric=True, config={
             "listen": {"public": "127.0.0.1:0", "private": "127.0.0.1:0"},
             "archive": {"dir": sandbox.dir / "archive"}})
+        for node, drawn in zip(self.cluster, deal(self.random, 3, TEST_FORCED_WAITS=FORCED_WAITS)):
+            print(node.name, "has", drawn)
+            node.env |= drawn
         self.cluster.name_members().keep_leader().start()
         self.urls = {(node, listener): node.admit_all_users().url(listener)
                      for node in self.cluster for listener in ("public", "private")}
