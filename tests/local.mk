@@ -187,6 +187,7 @@ EXTRA_DIST += \
 	tests/lib/tallytest/__init__.py \
 	tests/lib/tallytest/client.py \
 	tests/lib/tallytest/conditions.py \
+	tests/lib/tallytest/content_model.py \
 	tests/lib/tallytest/files.py \
 	tests/lib/tallytest/fuzzer.py \
 	tests/lib/tallytest/generator.py \

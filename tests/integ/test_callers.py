@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Callers, file modes, inode addressing and fences ("Identity and permissions" in doc/API.md)."""
 import base64
-import hashlib
 import json
 import shutil
 import struct
@@ -228,17 +227,12 @@ def test_a_hash_grants_nothing(node, root):
     node.client(uid=1002).get(f"blob/chunk?hash={guess}", fails="EACCES")
 
 
-def test_a_patch_yields_the_hash_of_its_result(node):
+def test_an_invalid_patch_is_refused(node):
     def extent(offset, data):
         return struct.pack("<II", offset, len(data)) + data
 
     client = node.client(key=node.create_key("--prefix", "patch/", "--role", "readwrite"))
     digest = client.post("blob/chunk", b"abc")["hash"]
-    for body, result in [(extent(3, b"d"), b"abcd"), (extent(5, b"e"), b"abcd\0e"),
-                         (extent(6, b"f") + extent(0, b"A"), b"Abcd\0ef"),
-                         (b"", b"Ab"), (b"", b"Ab\0"), (b"", b"Ab\0")]:
-        digest = client.post(f"blob/patch?hash={digest}&size={len(result)}", body)["hash"]
-        assert digest == hashlib.blake2b(result, digest_size=32).hexdigest()
     for size, body in [(0, b""), (2**22 + 1, b""), (2**32 + 1, b""), (3, extent(3, b"x")),
                        (3, extent(2**32 - 1, b"xx")), (3, extent(0, b"xx")[:-1])]:
         client.post(f"blob/patch?hash={digest}&size={size}", body, fails="EINVAL")
