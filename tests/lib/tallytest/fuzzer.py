@@ -238,7 +238,7 @@ class Fuzzer:
                             None, tenant)
             for path in PLANTED_FILES:
                 body = PLANTED if space == "blobs" else {"value": PLANTED}
-                self.administer("POST", f"{route}?key={path}&perm=0664", body, tenant)
+                self.administer("POST", f"{route}?key={path}&perm=0664&uid=0&gid=0", body, tenant)
 
     def prepare_round(self):
         bait = {"path": [f"{VAULT}/", f"{VAULT}/a", f"{VAULT}/new"], "ino": [], "hash": []}
