@@ -15,7 +15,16 @@ from tallytest.files import (APPEND, CREATE, EXCLUSIVE, assert_same, cat, fails,
                              wait_for_content)
 from tallytest.mount import CAN_MAP, Mount
 
-LARGE, OTHER = os.urandom(5000000), os.urandom(4300000)  # two chunks each
+
+@pytest.fixture
+def large():
+    """Two chunks that no node has stored."""
+    return os.urandom(5000000)
+
+
+@pytest.fixture
+def smaller():
+    return os.urandom(4300000)
 
 
 def read_rest(fd):
@@ -31,22 +40,22 @@ def restart(mount, **config):
 
 # --- Versions
 
-def test_reader_keeps_its_version_when_another_host_replaces_the_blob(here, there):
-    put(f"{there}/blobs/replaced", LARGE)
-    wait_for_content(f"{here}/blobs/replaced", LARGE)
+def test_reader_keeps_its_version_when_another_host_replaces_the_blob(here, there, large, smaller):
+    put(f"{there}/blobs/replaced", large)
+    wait_for_content(f"{here}/blobs/replaced", large)
     with opened(f"{here}/blobs/replaced", os.O_RDONLY) as fd:
         head = os.read(fd, 1000)
-        put(f"{there}/blobs/replaced", OTHER)
-        wait_for_content(f"{here}/blobs/replaced", OTHER)
-        assert_same(head + read_rest(fd), LARGE)
-        assert_same(cat(f"/proc/{os.getpid()}/fd/{fd}"), LARGE)  # this involves no lookup
+        put(f"{there}/blobs/replaced", smaller)
+        wait_for_content(f"{here}/blobs/replaced", smaller)
+        assert_same(head + read_rest(fd), large)
+        assert_same(cat(f"/proc/{os.getpid()}/fd/{fd}"), large)  # this involves no lookup
 
 
-def test_reader_keeps_a_removed_blob(here):
-    put(f"{here}/blobs/unlinked", OTHER)
+def test_reader_keeps_a_removed_blob(here, smaller):
+    put(f"{here}/blobs/unlinked", smaller)
     with opened(f"{here}/blobs/unlinked", os.O_RDONLY) as fd:
         os.unlink(f"{here}/blobs/unlinked")
-        assert_same(read_rest(fd), OTHER)
+        assert_same(read_rest(fd), smaller)
 
 
 def test_only_one_exclusive_creation_succeeds(here, there):
@@ -61,16 +70,16 @@ def changer(request, here, there):
     return here if request.param == "local" else there
 
 
-def test_cached_pages_are_never_served_for_another_version(here, there, changer):
+def test_cached_pages_are_never_served_for_another_version(here, there, changer, large):
     name = f"blobs/pages.{changer.name}"
-    put(f"{here}/{name}", LARGE)
-    wait_for_content(f"{there}/{name}", LARGE)
+    put(f"{here}/{name}", large)
+    wait_for_content(f"{there}/{name}", large)
     with opened(f"{here}/{name}", os.O_RDONLY) as fd:
         os.read(fd, 1000)
         put(f"{changer}/{name}", b"short")
         wait_for_content(f"{here}/{name}", b"short")
         # After a local truncation, the reader is past the end, as on a disk.
-        assert_same(read_rest(fd), b"" if changer is here else LARGE[1000:])
+        assert_same(read_rest(fd), b"" if changer is here else large[1000:])
     assert cat(f"{here}/{name}") == b"short"
     before = os.stat(f"{here}/{name}")
     put(f"{changer}/{name}", b"other")  # with the same size and modification time
@@ -196,41 +205,41 @@ def test_committed_content_remains_after_the_removal(here, changer):
         put(f"{here}/{name}", b"0123456789")
 
 
-def test_writer_follows_remote_renames_of_the_blob_and_its_directory(here, there):
+def test_writer_follows_remote_renames_of_the_blob_and_its_directory(here, there, large):
     os.mkdir(f"{here}/blobs/m1")
     with opened(f"{here}/blobs/m1/log", CREATE) as fd:
-        os.write(fd, LARGE)
+        os.write(fd, large)
         os.fsync(fd)
         os.rename(f"{there}/blobs/m1", f"{there}/blobs/m2")
         os.rename(f"{there}/blobs/m2/log", f"{there}/blobs/log.1")
         os.write(fd, b"end")
-    wait_for_content(f"{there}/blobs/log.1", LARGE + b"end")
+    wait_for_content(f"{there}/blobs/log.1", large + b"end")
     assert not os.path.exists(f"{here}/blobs/m1")
 
 
-def test_writer_follows_a_remote_rename_of_a_blob_that_is_being_read(here, there):
-    put(f"{here}/blobs/read", LARGE)
+def test_writer_follows_a_remote_rename_of_a_blob_that_is_being_read(here, there, large):
+    put(f"{here}/blobs/read", large)
     with opened(f"{here}/blobs/read", os.O_RDONLY) as reader:
         os.read(reader, 1000)
         with opened(f"{here}/blobs/read", APPEND) as fd:
             os.rename(f"{there}/blobs/read", f"{there}/blobs/read.1")
             os.write(fd, b"end")
-    wait_for_content(f"{there}/blobs/read.1", LARGE + b"end")
+    wait_for_content(f"{there}/blobs/read.1", large + b"end")
 
 
 # --- Faults
 
-def test_crash_loses_only_what_was_written_after_the_last_commit(mount):
+def test_crash_loses_only_what_was_written_after_the_last_commit(mount, large):
     fd = os.open(f"{mount}/blobs/killed", CREATE)
-    os.write(fd, LARGE)
+    os.write(fd, large)
     os.close(os.dup(fd))
     os.write(fd, b"buffered")
     mount.kill()
     mount.release()
-    assert_same(mount.stored("blobs", "killed")[:len(LARGE)], LARGE)
+    assert_same(mount.stored("blobs", "killed")[:len(large)], large)
 
 
-def test_data_of_an_idle_writer_outlives_the_collection_of_chunks(sandbox):
+def test_data_of_an_idle_writer_outlives_the_collection_of_chunks(sandbox, large):
     node = Node(sandbox, config={"blobs": {"grace": 4}}).start()
     mount = Mount(sandbox, node, "mount").start()
     put(path := f"{mount}/blobs/idle", b"old")
@@ -239,7 +248,7 @@ def test_data_of_an_idle_writer_outlives_the_collection_of_chunks(sandbox):
     put(f"{path}-removed", b"base")
     removed = os.open(f"{path}-removed", os.O_RDWR)
     with opened(path, os.O_RDWR) as fd:
-        os.write(fd, LARGE)
+        os.write(fd, large)
         os.write(removed, b"c")
         node.api.expect(202, "POST", "blob/delete?key=idle-removed")  # a fork would flush
         fails(errno.EIO, os.fsync, removed)
@@ -250,8 +259,8 @@ def test_data_of_an_idle_writer_outlives_the_collection_of_chunks(sandbox):
         wait_for(lambda: not chunk.exists(), "the collection")
         assert os.pread(removed, 9, 0) == b"case"
     fails(errno.EIO, os.close, removed)
-    assert_same(cat(path), LARGE)
-    assert_same(mount.stored("blobs", "idle"), LARGE)
+    assert_same(cat(path), large)
+    assert_same(mount.stored("blobs", "idle"), large)
 
 
 def test_append_applies_to_the_newest_version_even_if_local_reads_lag(sandbox):
@@ -265,21 +274,21 @@ def test_append_applies_to_the_newest_version_even_if_local_reads_lag(sandbox):
         assert get(path) == b"new %dend" % i
 
 
-def test_full_disk_refuses_a_new_blob(sandbox, mount):
+def test_full_disk_refuses_a_new_blob(sandbox, mount, large):
     restart(mount, min_free_bytes="60T")
-    result = run("cp", sandbox.write("large", LARGE), f"{mount}/blobs/full", status=1)
+    result = run("cp", sandbox.write("large", large), f"{mount}/blobs/full", status=1)
     assert os.strerror(errno.ENOSPC) in result.err
     assert not cat(f"{mount}/blobs/full")
 
 
-def test_refused_truncation_leaves_nothing_pending(mount):
-    put(path := f"{mount}/blobs/cut", LARGE)
+def test_refused_truncation_leaves_nothing_pending(mount, large, smaller):
+    put(path := f"{mount}/blobs/cut", large)
     restart(mount, min_free_bytes="60T")
     fails(errno.ENOSPC, os.truncate, path, 10)
     restart(mount)
-    mount.node.tally("blob", "put", "cut", "-", input=OTHER)
+    mount.node.tally("blob", "put", "cut", "-", input=smaller)
     put(path, b"end", APPEND)
-    assert_same(cat(path), OTHER + b"end")
+    assert_same(cat(path), smaller + b"end")
 
 
 def test_commit_that_a_full_disk_refused_can_be_retried(mount):

@@ -14,7 +14,6 @@ from tallytest.files import (APPEND, CREATE, assert_same, fails, fork, get, join
                              libc_call, put, signal_stream)
 from tallytest.mount import CHUNK, Mount, start_remote, tls_cluster
 
-CONTENT = os.urandom(2 * CHUNK + 1)
 CROWD = 100  # more than a mount usually has workers
 
 
@@ -72,8 +71,9 @@ def signalled(code, name, *arguments):
 
 def add_jobs(callers, tag):
     """Add one call of each kind, and return what they must store."""
+    content = os.urandom(2 * CHUNK + 1)
     for space in "keys", "blobs":
-        put(f"{space}/{tag}.old", CONTENT if space == "blobs" else b"old")
+        put(f"{space}/{tag}.old", content if space == "blobs" else b"old")
     jobs = [
         ("keys/%s.log", APPEND, [finish(b"line\n")], b"line\n"),
         ("cache/%s.log", APPEND, [finish(b"line\n")], b"line\n"),
@@ -81,12 +81,12 @@ def add_jobs(callers, tag):
         ("events/%s", APPEND, [finish(b"line\n")], b"line\n"),
         ("keys/%s.locked", APPEND, [finish(b"line\n"), lock], b"line\n"),
         ("keys/%s.lock", APPEND, [lock], b""),
-        ("blobs/%s.old", os.O_RDONLY, [lambda fd: assert_same(os.read(fd, 9), CONTENT[:9])], None),
+        ("blobs/%s.old", os.O_RDONLY, [lambda fd: assert_same(os.read(fd, 9), content[:9])], None),
         ("keys", os.O_RDONLY, [lambda _: os.mkdir(f"cache/{tag}")], None),
         ("keys", os.O_RDONLY, [lambda _: assert_same(get(f"keys/{tag}.old"), b"old")], None),
         ("blobs", os.O_RDONLY, [os.listdir], None),
         ("ctl/bump", os.O_WRONLY, [finish(b"count 1\n")], None),
-        ("blobs/%s.large", CREATE, [finish(CONTENT), line], b"line\n" + CONTENT),
+        ("blobs/%s.large", CREATE, [finish(content), line], b"line\n" + content),
         ("blobs/%s.buffered", APPEND, [os.close, line], b"line\n")]
     for path, flags, steps, _ in jobs:
         callers.add(path.replace("%s", tag), flags, *steps)
