@@ -44,10 +44,10 @@ def shared_node(module_sandbox):
 
 @pytest.fixture
 def api(shared_node):
-    """A Client for a new, empty tenant of the shared node."""
+    """A Client for a new, empty tenant of the shared node, over TCP with an ordinary API key."""
     tenant = f"test{next(numbers)}"
     shared_node.api.post("admin/tenant/create", {"tenant": tenant})
-    with shared_node.client(tenant=tenant) as client:
+    with shared_node.remote_client(tenant) as client:
         yield client
 
 

@@ -199,7 +199,7 @@ EXTRA_DIST += \
 	tests/lib/tallytest/slow.py \
 	tests/lib/tallytest/wait.py \
 	$(END)
-EXTRA_DIST += tests/data tests/lib/sh tests/run tests/seeds
+EXTRA_DIST += tests/data tests/lib/bin tests/lib/sh tests/run tests/seeds
 # The test builds. `make` links them too, so that no test runs an outdated one.
 if ENABLE_SERVER
 noinst_PROGRAMS += %D%/bin/tally %D%/bin/tallyd

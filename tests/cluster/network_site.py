@@ -72,7 +72,7 @@ class Site:
     def _start_cluster(self):
         self.ca, key = self.sandbox.certificate("site", hosts=[*ADDRESSES, "both", "moving"])
         self.identity = self.sandbox.write("identity.pem", self.ca.read_text() + key.read_text())
-        self.cluster = Cluster(self.sandbox, config={
+        self.cluster = Cluster(self.sandbox, socket_only=True, config={
             "tls": {"cert": self.ca, "key": key, "expiry_warning": 0}})
         for n, node in enumerate(self.cluster, 1):
             node.options += ["--listen-public", f"10.9.0.{n}:8080"]

@@ -49,7 +49,7 @@ def test_recipes_survive_faults(sandbox):
     pem, key = sandbox.certificate("node")
     cluster = Cluster(sandbox, config={"tls": {"cert": pem, "key": key}})
     for node in cluster:
-        node.options += ["--listen-public", f"127.0.0.1:{sandbox.free_port()}"]
+        node.ca = pem
     cluster.start()
     api_key = cluster[1].wait_for_tally("--json", "key", "create", "recipes").json["key"]
     transports = {"socket": {"TALLY_SOCKET": cluster.sockets},

@@ -399,7 +399,7 @@ class Campaign:
 def test_the_past_agrees_with_the_model(sandbox, capsys):
     number = seed(1759831890)  # this seed has failed before
     network = Network(sandbox, len(NODES), number)
-    nodes = Cluster(sandbox, symmetric=True, network=network, config={
+    nodes = Cluster(sandbox, symmetric=True, network=network, socket_only=True, config={
         "raft": {"election_timeout_ms": 300, "heartbeat_ms": 30, "snapshot_entries": 32,
                  "snapshot_log_bytes": "64K"},
         "blobs": {"grace": 2}}).name_members().start()

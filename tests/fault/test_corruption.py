@@ -294,8 +294,8 @@ def play(group, rng, fault, kind, victim, describe):
 
 
 def start_group(sandbox, name, is_single):
-    nodes = ([Node(sandbox, name, env=ENV)] if is_single else
-             Cluster(sandbox, symmetric=True, prefix=name + "-", env=ENV).nodes)
+    nodes = ([Node(sandbox, name, env=ENV, socket_only=True)] if is_single else
+             Cluster(sandbox, symmetric=True, prefix=name + "-", env=ENV, socket_only=True).nodes)
     for node in nodes:
         node.stops_gracefully = False
         node.launch()

@@ -138,7 +138,7 @@ def test_append_when_no_node_has_the_replaced_base(cluster, hosts):
 
 def test_append_through_a_node_without_patches(sandbox, node):
     proxy = start_proxy(sandbox, node, PROXY_REPLACE="blob/patch blob/other")
-    path = Mount(sandbox, node, "mount", source=proxy).start().path / "blobs/log"
+    path = Mount(sandbox, node, "mount", url=proxy).start().path / "blobs/log"
     for line in b"first\n", b"second\n":
         put(path, line, APPEND)
     assert get(path) == b"first\nsecond\n"

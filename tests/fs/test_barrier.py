@@ -20,7 +20,7 @@ def here(module_sandbox, shared_node):
     """A mount whose change feed is late."""
     proxy = start_proxy(module_sandbox, shared_node, PROXY_FEED_DELAY_MS=100)
     options = ["allow_other"] if os.geteuid() == 0 else []
-    mount = Mount(module_sandbox, shared_node, "here", *options, source=proxy)
+    mount = Mount(module_sandbox, shared_node, "here", *options, url=proxy)
     return mount.start().wait_until_caching()
 
 

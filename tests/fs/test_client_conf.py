@@ -124,7 +124,7 @@ class Host:
         ca, key = sandbox.certificate("cert")
         self.node = node = Node(sandbox, config={
             "listen": {"public": "127.0.0.1:0", "private": "127.0.0.1:0"},
-            "tls": {"cert": ca, "key": key}}).start()
+            "tls": {"cert": ca, "key": key}}, socket_only=True).start()
         node.tally("set", "who", "default")
         for tenant in "host", "own", "shop":
             node.tally("tenant", "create", tenant)
@@ -329,7 +329,7 @@ def test_a_printed_command_overrides_the_tenant_of_the_file(host):
 def test_running_clients_follow_a_new_key_and_ca(host, sandbox):
     pem, private = sandbox.certificate("cert")
     node = Node(sandbox, config={"listen": {"public": f"127.0.0.1:{sandbox.free_port()}"},
-                                 "tls": {"cert": pem, "key": private}}).start()
+                                 "tls": {"cert": pem, "key": private}}, socket_only=True).start()
     old = node.tally("--json", "key", "create", "old").json
     key, ca = sandbox.write("key", old["key"]), sandbox.write("ca", pem.read_text())
     context = host.prepare(Case(host=f"TALLY_URL={node.url()}\nTALLY_KEY={key}\nTALLY_CA={ca}"))

@@ -470,7 +470,7 @@ def test_feed_reports_a_change_before_the_store_commits_it(sandbox):
 def warm(sandbox, cluster):
     """A mount of nodes 2 and 1 that has cached keys/value, and the absence of keys/none."""
     set_key(cluster[3], "value", "before")
-    mount = Mount(sandbox, cluster[2], "warm", source=f"{cluster[2].socket},{cluster[1].socket}")
+    mount = Mount(sandbox, cluster[2], "warm", url=f"{cluster[2].url()},{cluster[1].url()}")
     mount.start().wait_until_caching()
     soon("before", read, f"{mount}/keys/value")
     assert not os.path.exists(f"{mount}/keys/none")

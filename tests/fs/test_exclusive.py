@@ -31,8 +31,11 @@ def wait_for_mode(path, mode):
     wait_for(lambda: outcome(mode_of, path) == mode, f"{path} to have mode {mode:o}")
 
 
-def test_tar_needs_one_operation_for_the_data_and_one_for_all_attributes(sandbox, mount):
-    setuid = stat.S_ISUID if os.geteuid() == 0 else 0  # for other users, it costs an operation
+@pytest.mark.parametrize("on_socket", [False, True], ids=["key", "socket"])
+def test_tar_needs_one_operation_for_the_data_and_one_for_all_attributes(sandbox, node, on_socket):
+    mount = Mount(sandbox, node, "mount", source=node.socket if on_socket else None).start()
+    # An API key may not set this bit, and for other users it costs an operation.
+    setuid = stat.S_ISUID if on_socket and os.geteuid() == 0 else 0
     files = {"a": (b"content", 0o640), "empty": (b"", 0o644),
              "big": (os.urandom(100000), setuid | 0o750)}
     for name, (content, mode) in files.items():

@@ -177,7 +177,7 @@ def test_no_acknowledged_write_is_lost_when_the_node_dies_or_hangs(sandbox, fast
         assert seen[-1] >= seen[-2]
 
     cluster, acknowledged, seen, faults = fast_cluster, set(), [0], []
-    mount = Mount(sandbox, cluster[1], "mount", source=cluster.sockets).start()
+    mount = Mount(sandbox, cluster[1], "mount", url=cluster.urls).start()
     put(f"{mount}/keys/held", b"held")
     put(f"{mount}/keys/now", b"0\n")
     held = os.open(f"{mount}/keys/held", os.O_RDONLY)

@@ -27,7 +27,7 @@ def untimed(sandbox, node):
     """A mount whose feed reports its progress unprompted only every 10 s. The mount waits for
     one second, and then discards its cache."""
     proxy = start_proxy(sandbox, node, PROXY_REPLACE="early=1&progress=100 early=1&progress=10000")
-    return Mount(sandbox, node, "mount", source=proxy).start().wait_until_caching()
+    return Mount(sandbox, node, "mount", url=proxy).start().wait_until_caching()
 
 
 @pytest.mark.parametrize("change", [
@@ -77,7 +77,7 @@ def test_a_dormant_mount_prompts_its_feed(node, mount):
 def test_a_waiter_is_notified_of_its_lock(sandbox, node, program):
     mount = Mount(sandbox, node, "mount", "lease=300").start()
     path = f"{mount}/keys/lock"
-    command = {"tally": ["tally", "-s", node.socket, "lock", "--lease", "300", "lock", "--"],
+    command = {"tally": ["tally", *node.remote_options(), "lock", "--lease", "300", "lock", "--"],
                "flock": ["flock", path]}[program]
     holder = Mount(sandbox, node, "holder", "lease=300").start()
     with files.opened(f"{holder}/keys/lock", files.APPEND) as fd:
@@ -93,8 +93,8 @@ def test_a_waiter_is_notified_of_its_lock(sandbox, node, program):
 
 def test_a_mirror_follows_one_watch(sandbox, node):
     node.tally("set", "app/k", "0")
-    sandbox.spawn("tally", "-s", node.socket, "mirror", "app", sandbox.dir / "copy", log="mirror",
-                  env={"TALLY_MIRROR_STATE": sandbox.dir / "state"})
+    sandbox.spawn("tally", *node.remote_options(), "mirror", "app", sandbox.dir / "copy",
+                  log="mirror", env={"TALLY_MIRROR_STATE": sandbox.dir / "state"})
     wait_for(lambda: node.metric("tally_watch_streams") == 1, "the watch")
     # The periodic fetch comes after the deadline of this wait.
     node.tally("set", "app/k", "1")

@@ -232,7 +232,7 @@ def start_holding_back(sandbox, node, text, *options):
     """Return a mount, and a file that holds back its requests with this text while it exists."""
     hold = sandbox.dir / "hold"
     proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT=text)
-    return Mount(sandbox, node, "proxied", *options, source=proxy).start(), hold
+    return Mount(sandbox, node, "proxied", *options, url=proxy).start(), hold
 
 
 @pytest.mark.parametrize("cause, unlocks", [("doubt", True), ("expiry", True), ("expiry", False),

@@ -313,7 +313,7 @@ def test_flock_excludes_tally_lock(mounts):
 
 def test_tally_lock_excludes_flock(sandbox, mounts):
     path = create(mounts, "keys/by-tally")[0]
-    holder = sandbox.spawn("tally", "-s", mounts[1].node.socket, "lock", "by-tally", "--",
+    holder = sandbox.spawn("tally", *mounts[1].node.remote_options(), "lock", "by-tally", "--",
                            "sh", "-c", "echo $TALLY_LOCK_FENCE; cat; exit 9",
                            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     number = int(holder.stdout.readline())
@@ -353,7 +353,7 @@ def test_holder_gets_errors_when_its_only_node_is_killed(sandbox, cluster):
 def test_change_of_leader_affects_neither_holders_nor_waiters(sandbox, mounts):
     with opened(create(mounts, "keys/led")[2], os.O_RDWR) as fd:
         fcntl.flock(fd, EX)
-        waiter = sandbox.spawn("tally", "-s", mounts[0].node.socket, "lock", "led", "--",
+        waiter = sandbox.spawn("tally", *mounts[0].node.remote_options(), "lock", "led", "--",
                                "touch", sandbox.dir / "ran")
         wait_for_waiters(mounts[2], "led", 1)
         mounts[2].node.tally("leader", "transfer")

@@ -56,7 +56,8 @@ DOCUMENTS = {"limits.json": "/db/api/v1/limits", "config": "/db/api/v1/config",
 
 @pytest.fixture(scope="module")
 def shared_node(module_sandbox):
-    return Node(module_sandbox, "node", "--listen-peer", "127.0.0.1:0").start()
+    """Some of the commands and documents are for administrators."""
+    return Node(module_sandbox, "node", "--listen-peer", "127.0.0.1:0", socket_only=True).start()
 
 
 def by_mount(mount, verb, body):

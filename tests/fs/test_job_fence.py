@@ -28,7 +28,7 @@ def job(mount, script, status, wrapper=()):
     """The lease is so long that only the cluster knows of a loss."""
     require("curl")
     return run(*wrapper, "tally", "lock", "--lease", 300, "job", "--", "sh", "-c", script,
-               env={"TALLY_SOCKET": mount.node.socket}, status=status)
+               env={**mount.node.remote_env(), "TALLY_SOCKET": mount.node.socket}, status=status)
 
 
 @contextlib.contextmanager
@@ -75,11 +75,11 @@ def test_a_write_does_not_outlast_an_outage(sandbox, node):
     proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="POST")
     node.tally("tenant", "create", "shop")
     key = sandbox.write("key", node.create_key("-t", "shop"))
-    mount = Mount(sandbox, node, "mount", f"keyfile={key}", source=proxy).start()
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}", url=proxy).start()
     job(mount, f"echo of another tenant >{mount}/keys/n", 0)
     with unrelated_flock(mount), node.client(tenant="shop") as client:
         holder = sandbox.spawn(
-            "tally", "-s", proxy, "-t", "shop", "lock", "--lease", 2, "job", "--", "sh", "-c",
+            "tally", "-u", proxy, "-k", key, "lock", "--lease", 2, "job", "--", "sh", "-c",
             f"exec >{mount}/keys/n; : 3>{hold}; echo stale", log="job")
         wait_for(hold.exists, "the outage")
         wait_for(lambda: not client.get("lock?key=job")["locks"], "the lease to expire")
@@ -115,7 +115,7 @@ def test_a_mount_with_a_confined_key_is_fenced(sandbox, node):
 
 def test_a_node_without_job_fences_checks_a_single_lock(sandbox, node):
     proxy = start_proxy(sandbox, node, PROXY_REPLACE="Tally-Job-Fence Unknown")
-    mount = Mount(sandbox, node, "mount", source=proxy).start()
+    mount = Mount(sandbox, node, "mount", url=proxy).start()
     job(mount, f"cd {mount}/keys; echo held >n; {LOSE}; echo stale >n; true", 4)
     assert mount.stored("keys", "n") == b"held\n"
 
@@ -144,7 +144,7 @@ def test_a_descriptor_and_a_daemon_outlive_a_job(here, space):
     run("sh", "-ec", f"""
         {{ echo 1; tally lock job echo 2; echo 3; }} >>{path}
         tally lock job -- sh -c 'exec 3>{path}2; setsid -w setsid -f sh -c "
-            tally lock job true; echo 4 >&3"' | cat""", env={"TALLY_SOCKET": here.node.socket})
+            tally lock job true; echo 4 >&3"' | cat""", env=here.node.remote_env())
     assert here.stored(space, "outlives") == b"1\n2\n3\n"
     wait_for(lambda: here.stored(space, "outlives2") == b"4\n", "the daemon's write")
 

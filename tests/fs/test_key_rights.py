@@ -379,7 +379,7 @@ def users_mount(sandbox, node, *options, source=None):
     allow_mounts_by_users(sandbox)
     sandbox.dir.chmod(0o711)
     shutil.copy(shutil.which("tallyfs"), sandbox.dir)  # the build may be private
-    mount = Mount(sandbox, node, "mount", *options, source=source, wrapper=[
+    mount = Mount(sandbox, node, "mount", *options, source=source or node.socket, wrapper=[
         "setpriv", f"--reuid={GUEST}", f"--regid={GUEST}", "--clear-groups",
         "env", f"PATH={sandbox.dir}:/usr/bin:/bin"])
     os.chown(mount, GUEST, GUEST)

@@ -72,7 +72,7 @@ class Site:
         for n in range(40):
             node.api.post("set", {"key": "app", "value": str(n)})
         env = preloading("count", COUNT_FILE=self.counters)
-        self.mount = Mount(sandbox, node, f"mount{scale}",
+        self.mount = Mount(sandbox, node, f"mount{scale}", source=node.socket,  # for backups
                            wrapper=["env", *(f"{k}={v}" for k, v in env.items())]).start()
         self.env = {"TALLY_SOCKET": node.socket, "B": backups[0],
                     "R": node.api.get("history/status")["revision"] - 3}
@@ -148,7 +148,7 @@ def test_a_read_waits_for_a_slow_rebuild_but_not_for_a_silent_daemon(sandbox):
     rule = sandbox.dir / "rule"
     node = Node(sandbox, env=preloading("inject", INJECT_FILE=rule)).start()
     node.tally("set", "k", "v")
-    mount = Mount(sandbox, node, "mount", "timeout=2").start()
+    mount = Mount(sandbox, node, "mount", "timeout=2", source=node.socket).start()
     path = mount.path / "backups" / node.api.post("backups", {})["id"] / "tree/keys/k"
     rule.write_text("read /chunks/ hang")
     with subprocess.Popen(["cat", path], stdout=subprocess.PIPE) as cat:

@@ -28,11 +28,11 @@ def test_a_barrier_overtakes_a_slow_feed(sandbox, shared_node, option, space):
     node = shared_node
     store(node, f"{space}/d/f", b"x")
     mount = Mount(sandbox, node, "late", option,
-                  source=start_proxy(sandbox, node, PROXY_FEED_DELAY_MS=200)).start()
+                  url=start_proxy(sandbox, node, PROXY_FEED_DELAY_MS=200)).start()
     path = f"{mount}/f" if "subdir" in option else f"{mount}/{space}/d/f"
     show = "sh", "-c", 'stat -c %s "$0"; cat "$0"', path
     barriers = [("sh", "-c", 'sync "$0" && exec "$@"', mount),
-                ("tally", "-s", node.socket, "lock", "barrier", "--")]
+                ("tally", *node.remote_options(), "lock", "barrier", "--")]
     cat(path)
     mount.wait_until_caching()
     for size, barrier in enumerate(barriers, 2):
@@ -47,7 +47,7 @@ def test_unread_input_shows_what_was_written_during_the_wait(here, space, offset
     with opened(f"{here}/{space}/input", os.O_RDONLY) as fd:
         os.read(fd, offset)
         store(here.node, f"{space}/input", b"newer")
-        job = "tally", "-s", here.node.socket, "lock", "reader", "cat"
+        job = "tally", *here.node.remote_options(), "lock", "reader", "cat"
         assert subprocess.check_output(job, stdin=fd, timeout=DEADLINE_S) == expected
 
 
@@ -56,11 +56,11 @@ def test_the_python_recipe_sees_the_previous_write(sandbox, shared_node):
                        (SOURCE / "doc/API.md").read_text(), re.S)[1]
     store(shared_node, "keys/serial", b"1")
     proxy = start_proxy(sandbox, shared_node, PROXY_FEED_DELAY_MS=600)
-    mount = Mount(sandbox, shared_node, "late", source=proxy).start().wait_until_caching()
+    mount = Mount(sandbox, shared_node, "late", url=proxy).start().wait_until_caching()
     cat(f"{mount}/keys/serial")
     store(shared_node, "keys/serial", b"2")
     run(sys.executable, "-Bc", recipe, mount,
-        env={"TALLY_SOCKET": shared_node.socket, "PYTHONPATH": SOURCE / "contrib/python"})
+        env={**shared_node.remote_env(), "PYTHONPATH": SOURCE / "contrib/python"})
     assert mount.stored("keys", "serial") == b"3"
 
 
@@ -80,7 +80,7 @@ def test_a_hung_mount_of_another_cluster_stops_no_job(mount, shared_node, stoppe
 def test_no_job_starts_beside_a_mount_that_cannot_catch_up(sandbox, node, stopped):
     hold = sandbox.dir / "hold"
     proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="fs/stat")
-    mount = Mount(sandbox, node, "mount", source=proxy).start()
+    mount = Mount(sandbox, node, "mount", url=proxy).start()
     hold.touch()
     with mount.paused() if stopped == "mount" else contextlib.nullcontext():
         result = node.tally("--timeout", 2, "lock", "own", "--", "echo", "ran", status=3)
@@ -103,7 +103,7 @@ def test_a_private_mount_of_another_user_is_not_consulted(sandbox, shared_node):
     result = run("unshare", "--mount", "sh", "-ec", """
         exec 5<>/dev/fuse
         mount -i -t fuse.tallyfs -o fd=5,rootmode=40000,user_id=1234,group_id=1234 none silent
-        tally lock private -- echo ran""", cwd=sandbox.dir, env={"TALLY_SOCKET": shared_node.socket})
+        tally lock private -- echo ran""", cwd=sandbox.dir, env=shared_node.remote_env())
     assert (result.out, result.err) == ("ran\n", "")
 
 
@@ -118,14 +118,15 @@ def test_a_file_that_was_removed_long_ago_can_be_locked(sandbox, remote_cluster)
 
 
 def test_an_emptied_file_is_stored_before_the_unlock(sandbox, node):
-    mount = Mount(sandbox, node, "far", source=start_proxy(sandbox, node, PROXY_DELAY_MS=100))
+    mount = Mount(sandbox, node, "far", url=start_proxy(sandbox, node, PROXY_DELAY_MS=100))
     mount.start()
     store(node, "keys/queue", b"work")
     node.tally("lock", "drain", "--", "sh", "-c", f": >{mount}/keys/queue")
     assert mount.stored("keys", "queue") == b""
 
 
-def test_a_holder_can_administer_through_the_mount(mount):
+def test_a_holder_can_administer_through_the_mount(sandbox, node):
+    mount = Mount(sandbox, node, "mount", source=node.socket).start()
     for tenant, lock in ("a", ["flock", "keys/job"]), ("b", ["tally", "lock", "job", "--"]):
         run(*lock, "sh", "-ec", f"""
             echo {tenant} >ctl/tenant/create
@@ -140,7 +141,7 @@ def test_a_holder_can_administer_through_the_mount(mount):
 def test_a_waiter_locks_the_file_that_has_the_name_by_then(sandbox, here, holder, change):
     def start(script):
         return sandbox.spawn("sh", "-c", f"cd {here}/keys; {script}", stdin=subprocess.PIPE,
-                             env={"TALLY_SOCKET": here.node.socket})
+                             env=here.node.remote_env())
 
     put(f"{here}/keys/conf", b"a")
     first = start(f"{holder} conf sh -c 'cat; {change}'")

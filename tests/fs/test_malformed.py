@@ -31,7 +31,7 @@ def report(sandbox, monkeypatch):
 ])
 def test_a_malformed_request_is_recorded(sandbox, shared_node, report, replacement, reason):
     proxy = start_proxy(sandbox, shared_node, PROXY_REPLACE=replacement)
-    assert tally("-s", proxy, "get", "a", status=None).status
+    assert tally("-u", proxy, "-k", shared_node.key_file(), "get", "a", status=None).status
     assert reason in report.read_text()
 
 
@@ -49,6 +49,6 @@ def test_the_mistake_of_a_user_is_not_recorded(shared_node, report, arguments, e
 
 def test_a_mount_warns_although_it_has_a_fallback(sandbox, shared_node, report):
     proxy = start_proxy(sandbox, shared_node, PROXY_REPLACE="early=1 late=1")
-    mount = Mount(sandbox, shared_node, "mount", source=proxy).start()
+    mount = Mount(sandbox, shared_node, "mount", url=proxy).start()
     mount.wait_for_log("WARN.*refused a request as malformed.*/watch")
     assert 'unknown argument "late"' in report.read_text()

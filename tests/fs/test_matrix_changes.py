@@ -66,7 +66,7 @@ class Writer:
 def nodes(module_sandbox):
     if os.geteuid() == 0:
         allow_mounts_by_users(module_sandbox)
-    return Cluster(module_sandbox, 3, "--listen-public", "127.0.0.1:0").keep_leader().start()
+    return Cluster(module_sandbox).keep_leader().start()
 
 
 @pytest.fixture(scope="module")
@@ -80,7 +80,7 @@ def near(module_sandbox, nodes):
 def late(module_sandbox, nodes):
     """A mount whose change feed is late."""
     proxy = start_proxy(module_sandbox, nodes[3], PROXY_FEED_DELAY_MS=200)
-    return Mount(module_sandbox, nodes[3], "late", source=proxy).start().wait_until_caching()
+    return Mount(module_sandbox, nodes[3], "late", url=proxy).start().wait_until_caching()
 
 
 @pytest.fixture(scope="module")

@@ -17,8 +17,8 @@ def is_stored(node, content):
 def mount_with_key(sandbox, first, others, name, *options):
     key = sandbox.write(f"{name}.key", first.create_key("--prefix", "app/", *options))
     key.chmod(0o600)
-    source = ",".join(str(node.socket) for node in [first, *others])
-    return Mount(sandbox, first, name, f"keyfile={key}", source=source).start()
+    url = ",".join(node.url() for node in [first, *others])
+    return Mount(sandbox, first, name, f"keyfile={key}", url=url).start()
 
 
 def test_open_blobs_outlive_the_history_the_grace_period_and_the_leader(sandbox):

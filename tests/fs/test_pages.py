@@ -53,7 +53,7 @@ class Drop:
         self.hold = sandbox.dir / "hold"
         proxy = start_proxy(sandbox, there.node, PROXY_HOLD=self.hold,
                             PROXY_HOLD_TEXT="GET /db/api/v1/blob/chunk?")
-        self.mount = Mount(sandbox, there.node, "mount", source=proxy).start()
+        self.mount = Mount(sandbox, there.node, "mount", url=proxy).start()
         self.path = f"{self.mount}/blobs/large"
         self.users = [fork(outcome, caller)]
         wait_for(self.hold.exists)

@@ -297,7 +297,7 @@ def daemon(module_sandbox):
     require("setpriv")
     allow_mounts_by_users(module_sandbox)
     module_sandbox.dir.chmod(0o755)
-    node = Node(module_sandbox, env={"TALLY_SOCKET_GROUP": SOCKET_GROUP}).start()
+    node = Node(module_sandbox, env={"TALLY_SOCKET_GROUP": SOCKET_GROUP}, socket_only=True).start()
     node.dir.chmod(0o755)
     shared = Mount(module_sandbox, node, "shared", "allow_other").start()
     shutil.copy(shutil.which("tallyfs"), module_sandbox.dir)  # the build may be private

@@ -98,7 +98,7 @@ def test_scattered_reads(mount, how):
 
 
 def test_scattered_reads_of_the_past(sandbox, node):
-    local = Mount(sandbox, node, "local").start()
+    local = Mount(sandbox, node, "local", source=node.socket).start()
     store(local, "past", LARGE)
     revision = node.api.call("GET", "fs/stat?space=blobs&path=app/past")["revision"]
     backup = node.tally("backup", "new").out.strip()

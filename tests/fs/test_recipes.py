@@ -57,7 +57,8 @@ class Hosts:
         self.sandbox, self.out, self.uid = sandbox, sandbox.dir / "out", uid
         self.mounts = {node: start_remote(sandbox, cluster, f"mnt-{node.name}", node=node)
                        for node in cluster.others(local)}
-        self.mounts[local] = Mount(sandbox, local, "mnt-local", "allow_other").start()
+        self.mounts[local] = Mount(sandbox, local, "mnt-local", "allow_other",
+                                   source=local.socket).start()
         self.applets = sandbox.dir / "applets"
         for directory in self.out, self.out / "copies", self.applets:
             directory.mkdir()

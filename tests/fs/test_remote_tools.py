@@ -20,7 +20,7 @@ PLACES += [Place(1234, True, False, "keys", "1234:4242"),
            Place(1234, False, True, "blobs", "1234:4242")] * FULL
 # These need a whole mount, and its daemon's socket.
 LOCAL_ONLY = {"test_values_beyond_the_size_limit_are_refused", "test_df_and_statfs",
-              "test_large_files_in_blobs"}
+              "test_large_files_in_blobs", "test_the_socket_permits_set_id_files"}
 SLOW = {"test_sizes_around_every_limit_of_the_write_path", "test_large_directory_is_listed_whole"}
 
 

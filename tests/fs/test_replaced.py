@@ -24,7 +24,7 @@ def near(module_sandbox, shared_node):
 def far(module_sandbox, shared_node):
     """A mount whose connection is slower than the replacements."""
     proxy = start_proxy(module_sandbox, shared_node, PROXY_DELAY_MS=20)
-    return Mount(module_sandbox, shared_node, "far", "allow_other", source=proxy).start()
+    return Mount(module_sandbox, shared_node, "far", "allow_other", url=proxy).start()
 
 
 def version(i):

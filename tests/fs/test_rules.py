@@ -246,7 +246,8 @@ def cases():
 def places(module_sandbox, remote_cluster):
     if native := os.environ.get("TEST_NATIVE"):
         return {"native": module_sandbox.enter_context(tempfile.TemporaryDirectory(dir=native))}
-    local = Mount(module_sandbox, Node(module_sandbox).start(), "local", "allow_other").start()
+    node = Node(module_sandbox, socket_only=True).start()
+    local = Mount(module_sandbox, node, "local", "allow_other").start()
     _, remote = start_remote_tree(module_sandbox, remote_cluster, "remote", "keys", "app",
                                   has_prefix=False, has_subdir=False)
     _, confined = start_remote_tree(module_sandbox, remote_cluster, "confined", "blobs", "app",

@@ -35,7 +35,8 @@ def test_calls_outlast_a_stall(sandbox, node):
     content = os.urandom(2 * CHUNK)
     revision = node.api.post("set", {"key": "flag", "value": "1"})["revision"]
     node.tally("blob", "put", "old", sandbox.write("old", content))
-    mount = Mount(sandbox, node, "mount", "cache=none").start()
+    key = sandbox.write("key", node.create_key("--backups"))
+    mount = Mount(sandbox, node, "mount", "cache=none", f"keyfile={key}").start()
     os.chdir(mount)
     calls = [
         ("README", os.O_RDONLY, lambda _: os.stat("keys/flag")),

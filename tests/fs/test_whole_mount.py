@@ -30,7 +30,7 @@ def leader(remote_cluster):
 @pytest.fixture(scope="module", params=["local", "remote"])
 def whole(request, module_sandbox, remote_cluster, leader):
     if request.param == "local":
-        return Mount(module_sandbox, leader, "local").start()
+        return Mount(module_sandbox, leader, "local", source=leader.socket).start()
     return start_remote(module_sandbox, remote_cluster, "remote")
 
 

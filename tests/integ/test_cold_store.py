@@ -39,7 +39,7 @@ def pages(node):
 
 @pytest.fixture(scope="module")
 def original(module_sandbox):
-    node = Node(module_sandbox, "original").start()
+    node = Node(module_sandbox, "original", socket_only=True).start()
     load(node, KEYS, "x")
     node.tally("gc", "log")
     node.stop()
@@ -53,7 +53,7 @@ def original(module_sandbox):
 
 @pytest.fixture
 def node(original, sandbox):
-    node = Node(sandbox)
+    node = Node(sandbox, socket_only=True)
     shutil.copytree(original.data, node.data)
     return node.start()
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What tests/run relies on in Python tests: skips, long variants, logs and clean-up."""
+"""What tests/run relies on in Python tests: skips, long variants, logs and clean-up. Also
+the connections that the fixtures choose."""
 import os
 import shutil
 import subprocess
@@ -53,3 +54,13 @@ def test_a_signal_fails_the_test_shows_the_logs_and_cleans_up(sandbox, sample):
     assert child.returncode == 1 and "received SIGTERM" in output and "node ready" in output
     pid, directory, _ = report.read_text().split()
     assert not os.path.exists(f"/proc/{pid}") and not os.path.exists(directory)
+
+
+def test_data_commands_use_tcp_and_an_ordinary_key(node):
+    node.tally("set", "a", "1")
+    node.tally("set", "a", "2", on_socket=True)
+    changes = node.tally("history", "--all", "a").out.splitlines()
+    assert ["key:host@" in line for line in changes] == [True, False]
+    assert [key["role"] for key in node.api.get("admin/api/list")["keys"]] == ["readwrite"]
+    node.socket.unlink()
+    assert node.tally("get", "a").out == "2"

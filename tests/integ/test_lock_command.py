@@ -22,7 +22,8 @@ CASES = {
     "held": ("x -- tally lock -n x -- true".split(), 1, "x: the lock is held by another client"),
     "held_in_json": ("--json x -- tally --json lock --wait 0 x -- true".split(), 1,
                      '"code":"TALLY_ELOCKED"'),
-    "lost_at_the_end": ("--lease 300 x -- tally lock release x --yes".split(), 4, "lock was lost"),
+    "lost_at_the_end": ("--lease 300 x -- env -u TALLY_URL -u TALLY_KEY "  # as the administrator
+                        "tally lock release x --yes".split(), 4, "lock was lost"),
     "shared_twice": ("--shared x -- tally lock -n --shared x -- true".split(), 0, ""),
     "shared_and_exclusive": ("--shared x -- tally lock -n x -- true".split(), 1, ""),
     **{verb: ([verb, "true"], 2, f"`tally lock {verb} -- true`")
@@ -44,7 +45,7 @@ def test_exit_status(shared_node, case):
 
 def test_an_ignored_sighup_stays_ignored(shared_node):
     run("sh", "-c", "trap '' HUP; tally lock nohup -- sh -c 'kill -HUP $$'",
-        env={"TALLY_SOCKET": shared_node.socket})
+        env=shared_node.remote_env())
 
 
 def test_the_command_gets_its_options_and_the_name(shared_node):
@@ -59,12 +60,13 @@ def test_the_command_acts_on_the_tenant_of_the_lock(node, environment):
     for tenant in "default", "shop":
         node.tally("-t", tenant, "set", "a", tenant)
     node.tally("-t", "shop", "lock", "x", "--", "sh", "-c",
-               'tally set b "$(tally get a) $(tally -t default get a)"', env=environment)
+               'tally set b "$(tally get a) $(tally -t default get a)"', env=environment,
+               on_socket=True)  # an API key has only one tenant
     assert node.tally("-t", "shop", "get", "b").out.strip() == "shop default"
 
 
 def start(sandbox, node, *arguments):
-    return sandbox.spawn("tally", "-s", node.socket, "lock", *arguments, stdin=subprocess.PIPE,
+    return sandbox.spawn("tally", "lock", *arguments, env=node.remote_env(), stdin=subprocess.PIPE,
                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
@@ -167,7 +169,8 @@ def test_a_signal_ends_the_whole_process_group(sandbox, shared_node, name):
 
 def test_processes_that_ignore_sigterm_end_before_the_lease_does(sandbox, node):
     script = """trap '' TERM; setsid sh -c 'echo $$; exec sleep 60' & echo $$; exec sleep 60"""
-    holder = start(sandbox, node, "--lease", "4", "stubborn", "--", "sh", "-c", script)
+    holder = start(sandbox, node, "-s", node.socket, "--lease", "4", "stubborn", "--",
+                   "sh", "-c", script)
     pids = [int(holder.stdout.readline()) for _ in range(2)]
     # The holder cannot reconnect, while the next one can.
     moved = f"{node.socket}2"
@@ -187,7 +190,7 @@ def test_the_command_and_then_its_caller_can_use_the_terminal(sandbox, shared_no
         sandbox.callback(os.close, fd)
     script = "tally lock tty -- sh -c 'read a && exit $a'; a=$?; read b; exit $((a + b))"
     shell = sandbox.spawn("setsid", "--ctty", "sh", "-c", script, stdin=terminal, stdout=terminal,
-                          stderr=terminal, env={"TALLY_SOCKET": shared_node.socket})
+                          stderr=terminal, env=shared_node.remote_env())
     os.write(master, b"3\n4\n")
     assert shell.wait(DEADLINE_S) == 7
 
@@ -198,7 +201,7 @@ def acquire(node, key, **arguments):
 
 
 def fenced_write(node, grant, status):
-    run("tally", "-s", node.socket, "set", "fenced", "x", status=status,
+    run("tally", *node.remote_options(), "set", "fenced", "x", status=status,
         env={"TALLY_FENCE": "{session}:{ino}:{fence}".format(**grant)})
 
 
@@ -289,7 +292,7 @@ def test_a_restore_is_fenced(sandbox, node):
             lost = node.tally("lock", "job", "printenv", "TALLY_FENCE").out.strip()
             assert "fenced" in node.tally(*restore, env={"TALLY_FENCE": lost}, status=1).err
             assert node.api.get("get?key=a")["data"] == "new"
-            node.tally("lock", "job", "--", "tally", *restore)
+            node.tally("lock", "job", "--", "tally", *restore, on_socket=True)
             assert node.api.get("get?key=a")["data"] == "old"
 
 
@@ -302,5 +305,5 @@ def test_the_removal_of_a_tenants_data_is_fenced(node, command):
     lost = node.tally("lock", "job", "printenv", "TALLY_FENCE").out.strip()
     assert "fenced" in node.tally(*words, env={"TALLY_FENCE": lost}, status=1).err
     assert node.tally("-t", tenant, "get", "a").out.strip() == "next"
-    node.tally("lock", "job", "--", "tally", *words)
+    node.tally("lock", "job", "--", "tally", *words, on_socket=True)
     node.tally("-t", tenant, "get", "a", status=1)

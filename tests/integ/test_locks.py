@@ -95,9 +95,12 @@ def test_invalid_requests_are_refused(shared_node, api):
     api.expect(409, "POST", "lock/acquire", {"key": "l/dir"}, has="TALLY_EISDIR")
     s = api.post("lock/open", {})["session"]
     shared_node.api.post("admin/tenant/create", {"tenant": "other"})
-    api.expect(410, "POST", "lock/renew", {"session": s}, X_Tally_Tenant="other")
+    with shared_node.remote_client("other") as other:
+        other.expect(410, "POST", "lock/renew", {"session": s})
     api.expect(400, "POST", f"fs/lock?session={s}")
-    api.expect(404, "POST", f"fs/lock?session={s}&ino=4000000")
+    api.expect(403, "POST", f"fs/lock?session={s}&ino=4000000", has="must name the file")
+    local = shared_node.api.post("lock/open", {})["session"]
+    shared_node.api.expect(404, "POST", f"fs/lock?session={local}&ino=4000000")
     api.expect(405, "PUT", "lock/renew")
     api.post("lock/release", {"session": s})
 
@@ -106,7 +109,7 @@ def test_byte_ranges(api):
     ino = api.post("fs/write?path=l/r&excl=1")["ino"]
     a = api.post("lock/open", {})["session"]
     b = api.post("lock/open", {})["session"]
-    lock = f"fs/lock?ino={ino}&posix=1&session="
+    lock = f"fs/lock?ino={ino}&path=l/r&posix=1&session="
     api.post(f"{lock}{a}&owner=7&start=0&end=99&pid=42")
     api.expect(409, "POST", f"{lock}{b}&start=99&end=99&shared=1", has="TALLY_ELOCKED")
     got = api.get(f"{lock}{b}&start=50&end=150")["locks"]

@@ -7,7 +7,7 @@ from tallytest import Node, run
 @pytest.fixture
 def node(sandbox):
     node = Node(sandbox, "node").start()
-    node.tally("set", "deploy/version", "good")
+    node.tally("set", "deploy/version", "good", on_socket=True)  # revision 1, before the API key
     node.tally("set", "1", "good")
     node.tally("backup", "create", "deploy")
     node.tally("set", "deploy/version", "bad")

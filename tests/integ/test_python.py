@@ -7,7 +7,6 @@ import json
 import os
 import select
 import shutil
-import socket
 import socketserver
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -20,8 +19,8 @@ from tallytest import DEADLINE_S, SOURCE, Node, wait_for
 LEASE_S = 300  # never expires during a test
 
 
-def connect(*nodes, timeout=DEADLINE_S, **options):
-    return tallyfs.Client(",".join(str(node.socket) for node in nodes), timeout=timeout, **options)
+def connect(node, timeout=DEADLINE_S):
+    return tallyfs.Client(node.url(), key_file=node.key_file(), timeout=timeout)
 
 
 @pytest.fixture
@@ -38,8 +37,7 @@ def cutting(node, *limits):
     class Relay(socketserver.BaseRequestHandler):
         def handle(self):
             left = limits.pop(0) if limits else 1 << 40
-            with socket.socket(socket.AF_UNIX) as server, contextlib.suppress(OSError):
-                server.connect(str(node.socket))
+            with contextlib.suppress(OSError), node.remote_client().connect() as server:
                 while left:
                     if server in select.select([server, self.request], [], [])[0]:
                         data = server.recv(min(left, 65536))
@@ -51,16 +49,15 @@ def cutting(node, *limits):
                     if not data:
                         return
 
-    path = str(node.dir / "relay")
-    with socketserver.ThreadingUnixStreamServer(path, Relay) as relay:
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        url = f"http://127.0.0.1:{relay.server_address[1]}"
         relay.daemon_threads = True
         threading.Thread(target=relay.serve_forever, args=[0.02], daemon=True).start()
         try:
-            with tallyfs.Client(path, timeout=DEADLINE_S) as client:
+            with tallyfs.Client(url, key_file=node.key_file(), timeout=DEADLINE_S) as client:
                 yield client
         finally:
             relay.shutdown()
-            os.unlink(path)
     assert not limits
 
 
@@ -248,12 +245,14 @@ def test_a_rollback_is_reported(node, db, has_copy):
     raises(tallyfs.RolledBack, db.bump, "n")
     raises(tallyfs.Gap, next, changes)
     raises(tallyfs.Gap, next, changes)
+    node.key_file()  # a new cluster needs a new key, which the client finds in the same file
     assert db.bump("n") == 1
 
 
 def test_another_cluster_receives_no_write(sandbox, node):
     other = Node(sandbox, "other")
-    with connect(node, other) as db, ThreadPoolExecutor() as pool:
+    sockets = f"{node.socket},{other.socket}"  # it would refuse an API key anyway
+    with tallyfs.Client(sockets, timeout=DEADLINE_S) as db, ThreadPoolExecutor() as pool:
         db.bump("n")
         node.stop()
         other.start()
@@ -274,7 +273,8 @@ def test_tls_tenants_and_key_rotation(sandbox):
     raises(tallyfs.Denied, tallyfs.Client(node.url(), key_file=file).get, "a").match("TALLY_CA")
     with tallyfs.Client(node.url(), key_file=file, ca_file=str(pem)) as db:
         db.set("a", "1")
-        assert connect(node, tenant="t").call("GET", "fs/stat", path="a")["uid"] == os.geteuid()
+        local = tallyfs.Client(str(node.socket), tenant="t")
+        assert local.call("GET", "fs/stat", path="a")["uid"] == os.geteuid()
         changes = db.watch()
         node.api.post("admin/api/delete", {"key": old})
         raises(tallyfs.Denied, next, changes)
@@ -313,7 +313,7 @@ def test_a_lost_lock_is_fenced_and_passed_on(node, db, monkeypatch, cause):
         waiter = pool.submit(take, db)
         wait_for(lambda: len(locks(db)) == 2)
         if cause == "revoked":
-            db.call("POST", "lock/revoke", key="l", session=session)
+            node.api.post("lock/revoke", {"key": "l", "session": session})
         else:
             db.call("POST", "lock/release", session=session)
         for client in held, connect(node):

@@ -23,7 +23,7 @@ table = operations()
 
 
 def start_cluster(sandbox, size):
-    cluster = Cluster(sandbox, size, symmetric=size > 1, config={
+    cluster = Cluster(sandbox, size, symmetric=size > 1, socket_only=True, config={
         "archive": {"dir": sandbox.dir / "archive"}, "backup": {"dir": sandbox.dir / "backups"},
         "timeouts": {"key_grace": "1h", "body": "10m"}})
     for node in cluster:

@@ -169,7 +169,8 @@ def test_idempotency_keys_are_scoped_to_the_tenant(shared_node, api):
     api.post("set", bump)
     assert api.post("bump", bump, Idempotency_Key="k1")["data"] == "2"
     shared_node.api.post("admin/tenant/create", {"tenant": "else"})
-    assert api.post("bump", bump, Idempotency_Key="k1", X_Tally_Tenant="else")["data"] == "1"
+    with shared_node.remote_client("else") as other:
+        assert other.post("bump", bump, Idempotency_Key="k1")["data"] == "1"
     api.expect(400, "POST", "bump", bump, Idempotency_Key="k" * 129)
 
 

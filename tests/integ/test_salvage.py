@@ -20,7 +20,8 @@ Original = collections.namedtuple("Original", "path keys")
 @pytest.fixture(scope="module")
 def node(module_sandbox):
     """It runs only within running()."""
-    return Node(module_sandbox, env={"TALLY_MIN_FREE_BYTES": "1M", "TALLY_LOG_LEVEL": "warn"})
+    return Node(module_sandbox, env={"TALLY_MIN_FREE_BYTES": "1M", "TALLY_LOG_LEVEL": "warn"},
+                socket_only=True)
 
 
 @pytest.fixture(scope="module")

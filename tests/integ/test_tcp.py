@@ -15,11 +15,13 @@ OK = b"HTTP/1.1 200 OK"
 
 def start(sandbox, **config):
     """Return a node, and an anonymous client of its public listener."""
-    node = Node(sandbox, config=config or None).start("--listen-public", "127.0.0.1:0")
+    node = Node(sandbox, config=config or None, socket_only=True)
+    node.start("--listen-public", "127.0.0.1:0")
     return node, Client(node.url())
 
 
-def test_there_is_no_listener_by_default(node):
+def test_there_is_no_listener_by_default(sandbox):
+    node = Node(sandbox, socket_only=True).start()
     assert "listening for HTTP" not in node.log()
 
 

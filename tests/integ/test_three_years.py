@@ -41,7 +41,8 @@ class Life:
         self.sandbox.write("tally.yaml", self.settings)
 
     def new_machines(self, prefix):
-        return Cluster(self.sandbox, 1, "-c", self.sandbox.dir / "tally.yaml", prefix=prefix, env={
+        return Cluster(self.sandbox, 1, "-c", self.sandbox.dir / "tally.yaml", prefix=prefix,
+                       socket_only=True, env={
             "LD_PRELOAD": BUILD / "tests/fault/inject.so", "TALLY_MIN_FREE_BYTES": "1M",
             "INJECT_FILE": self.sandbox.dir / "clock"})
 

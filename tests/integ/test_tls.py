@@ -25,7 +25,7 @@ def settings(sandbox, allow=(), proxies=()):
 def node(sandbox):
     """It has the key "a", an administrator's API key, and a certificate with serial number 7."""
     sandbox.certificate("cert", 7)
-    node = Node(sandbox, config=settings(sandbox)).start()
+    node = Node(sandbox, config=settings(sandbox), socket_only=True).start()
     node.tally("set", "a", "1")
     node.key = node.create_key("--role", "admin")
     return node

@@ -46,7 +46,7 @@ class System:
 
     def __init__(self, sandbox):
         self.sandbox, self.seed = sandbox, seed()
-        self.cluster = Cluster(sandbox, config={})
+        self.cluster = Cluster(sandbox, config={}, socket_only=True)
         self.urls = []
         for node in self.cluster:
             address = f"127.0.0.1:{sandbox.free_port()}"
@@ -242,7 +242,7 @@ def check_data(system, workers):
     for node in system.cluster:
         node.stop()  # so that retention does not delete what is being restored
     for source in "backups", "archive":
-        restored = Node(system.sandbox, f"from-{source}")
+        restored = Node(system.sandbox, f"from-{source}", socket_only=True)
         tally("restore", "--from", system.sandbox.dir / source, "--data-dir", restored.data)
         restored.start()
         for worker in workers:

@@ -92,7 +92,8 @@ class Site:
         self.settings = (SOURCE / "contrib/tally.yaml").read_text().replace(
             "/var/backups/tally/backups", str(self.backups)).replace(
             "#output: /var/log/tally", f"output: {self.logs}")
-        self.node = Node(sandbox, config=self.settings, env=self.clock.env).start()
+        self.node = Node(sandbox, config=self.settings, env=self.clock.env,
+                         socket_only=True).start()
         self.api = self.node.api
         self.mount = Mount(sandbox, self.node, "mnt", wrapper=[
             "env", *(f"{name}={value}" for name, value in self.clock.env.items())]).start()
@@ -235,7 +236,7 @@ class Site:
     def restored(self, *arguments):
         """Return the contents of a new node after an offline restore."""
         with Sandbox() as box:
-            node = Node(box)
+            node = Node(box, socket_only=True)
             self.tally("restore", *arguments, "--data-dir", node.data)
             return contents(Mount(box, node.start(), "mnt").start().path)
 

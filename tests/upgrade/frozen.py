@@ -21,7 +21,7 @@ LIMITS = "bytes_on_disk", "entries", "events_emitted", "rate_per_second_data_lim
 
 def make_cluster(sandbox, **settings):
     """Return the nodes n1 to n3, which share the encrypted location `repository`."""
-    cluster = Cluster(sandbox, **settings, config={
+    cluster = Cluster(sandbox, **settings, socket_only=True, config={
         "backup": {"dir": sandbox.dir / "repository",
                    "key_file": sandbox.write("test-only.key", BACKUP_KEY)},
         "archive": {"enabled": True, "max_age": 0},

@@ -30,7 +30,7 @@ def source(sandbox):
 
 
 def restore(sandbox, *point):
-    node = Node(sandbox, f"restored{next(numbers)}")
+    node = Node(sandbox, f"restored{next(numbers)}", socket_only=True)
     tally("restore", *point, *source(sandbox), "--data-dir", node.data)
     return node.start()
 

@@ -214,7 +214,7 @@ class Upgrade:
     def __init__(self, sandbox, old, new):
         self.sandbox, self.old, self.new = sandbox, old, new
         certificate, key = sandbox.certificate("server")
-        self.cluster = Cluster(sandbox, symmetric=True, env=old.env, config={
+        self.cluster = Cluster(sandbox, symmetric=True, env=old.env, socket_only=True, config={
             "tls": {"cert": certificate, "key": key, "expiry_warning": 0},
             "backup": {"dir": sandbox.dir / "repository",
                        "key_file": sandbox.write("backup.key", "k" * 32)},
@@ -282,7 +282,8 @@ class Upgrade:
 
     def restore(self, release, *point):
         """Return a node of this release with a state from the repository."""
-        node = Node(self.sandbox, f"restored{next(self.restores)}", env=release.env)
+        node = Node(self.sandbox, f"restored{next(self.restores)}", env=release.env,
+                    socket_only=True)
         release.tally("restore", *point, "--from", self.sandbox.dir / "repository", "-D", node.data,
                       "--encryption-key-file", self.sandbox.dir / "backup.key")
         return node.start()

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -40,15 +41,25 @@ fusermount3 -uzq "$1"
 class Mount:
     """A tallyfs on the directory `name` of a sandbox. It can be used as that path.
 
-    node is the daemon, options are those of -o, source replaces the node's socket, and
-    wrapper is a command prefix. allow_other is omitted unless the user is root. A mount
-    that still runs at the end of its sandbox is unmounted, and must exit with status 0."""
+    node is the daemon, options are those of -o, and wrapper is a command prefix. allow_other
+    is omitted unless the user is root. A mount that still runs at the end of its sandbox is
+    unmounted, and must exit with status 0.
+
+    It connects to the node's public listener, or to `url`, with an ordinary API key unless the
+    options have a keyfile. A `source`, such as node.socket, is used without adding a key."""
 
     active = []
 
-    def __init__(self, sandbox, node, name, *options, source=None, wrapper=()):
+    def __init__(self, sandbox, node, name, *options, url=None, source=None, wrapper=()):
         self.sandbox, self.node, self.name, self.wrapper = sandbox, node, name, wrapper
-        self.source = source or node.socket
+        if source or node.socket_only:
+            self.source = source or node.socket
+        else:
+            self.source = url or node.url()
+            if not any("keyfile=" in option for option in options):
+                options += (f"keyfile={node.key_file()}",)
+            if node.ca:
+                options += (f"ca={node.ca}",)
         self.options = [o for o in options if o != "allow_other" or os.geteuid() == 0]
         self.path = sandbox.dir / name
         self.path.mkdir(exist_ok=True)
@@ -190,8 +201,10 @@ class Mount:
 
     def node_in_use(self, cluster):
         """Return the node that the mount last failed over to, or its own."""
-        numbers = re.findall(r"switched to another node source=\S*/n(\d)/sock", self.log())
-        return cluster[int(numbers[-1])] if numbers else self.node
+        sources = re.findall(r"switched to another node source=(\S+)", self.log())
+        if not sources:
+            return self.node
+        return next(node for node in cluster if sources[-1] in (str(node.socket), node.url()))
 
     def catch_up(self):
         """Take a lock, after which the mount shows all earlier changes."""
@@ -232,7 +245,7 @@ def tls_cluster(sandbox, size=3):
     cluster = Cluster(sandbox, size, config={
         "tls": {"cert": certificate, "key": key, "expiry_warning": 0}})
     for node in cluster:
-        node.options += ["--listen-public", f"127.0.0.1:{sandbox.free_port()}"]
+        node.ca = certificate
     cluster.ca = certificate
     return cluster
 
@@ -259,12 +272,16 @@ def start_remote_tree(sandbox, cluster, name, space, directory, *, has_prefix, h
 
 
 def start_proxy(sandbox, node, **settings):
-    """Return the socket of a proxy to the node. The settings are described in proxy.py."""
-    path = sandbox.dir / "proxy.sock"
-    sandbox.spawn(sys.executable, SOURCE / "tests/lib/proxy.py", path, node.socket,
-                  log="proxy", env=settings)
-    wait_for(path.exists, "the proxy")
-    return path
+    """Return the URL of a proxy to the node. The settings are described in proxy.py."""
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    port = sandbox.free_port()
+    sandbox.spawn(sys.executable, SOURCE / "tests/lib/proxy.py", f"127.0.0.1:{port}",
+                  node.url().removeprefix("http://"), log="proxy", env=settings)
+    wait_for(is_listening, "the proxy")
+    return f"http://127.0.0.1:{port}"
 
 
 def allow_mounts_by_users(sandbox):

@@ -7,9 +7,10 @@ import os
 import re
 import shutil
 import signal
+from pathlib import Path
 
 from .client import Client
-from .process import Sandbox, tail, tally
+from .process import SOURCE, Sandbox, run, tail
 from .wait import DEADLINE_S, wait_for
 
 
@@ -19,15 +20,22 @@ class Node:
     options are command-line arguments, config is the configuration file as text or a
     dict, env changes the environment, and wrapper is a command prefix. They apply to
     every start. `api` is a Client on the socket. A node that still runs at the end of
-    its sandbox is stopped, and must exit with status 0."""
+    its sandbox is stopped, and must exit with status 0.
 
-    def __init__(self, sandbox, name="node", *options, config=None, env=None, wrapper=()):
+    Mounts and commands for data use the public listener and an ordinary API key. Unless the
+    test configures that listener, it has a loopback port that survives restarts; with TLS,
+    set `ca`. With socket_only, no listener is added, and they use the socket."""
+
+    def __init__(self, sandbox, name="node", *options, config=None, env=None, wrapper=(),
+                 socket_only=False):
         self.sandbox, self.name = sandbox, name
         self.options, self.env, self.wrapper = list(options), dict(env or {}), list(wrapper)
         self.dir = sandbox.dir / name
         self.dir.mkdir(exist_ok=True)
         self.data, self.socket = self.dir / "data", self.dir / "sock"
-        self.process = None
+        self.socket_only, self.port = socket_only, sandbox.free_port()
+        self.process = self.ca = None
+        self.configures_listener = False
         self.stops_gracefully = True
         self.api = self.client()
         if config is not None:
@@ -39,13 +47,19 @@ class Node:
     def configure(self, config):
         """Replace the configuration file, and return its path."""
         text = config if isinstance(config, str) else json.dumps(config, default=str)
+        self.configures_listener = bool(re.search(r'\bpublic"?:', text))
         return self.sandbox.write(f"{self.name}/tally.yaml", text)
 
     def launch(self, *options, env=None):
         """Start the process without waiting. The arguments apply to this start only."""
         assert not self.process, f"{self} is running"
+        options = [*self.options, *options]
+        if not (self.socket_only or self.configures_listener or "--listen-public" in options):
+            options += ["--listen-public", f"127.0.0.1:{self.port}"]
+        if not self.data.exists():
+            shutil.rmtree(self.dir / "api-keys", ignore_errors=True)
         self.process = self.sandbox.spawn(
-            *self.wrapper, "tallyd", "-D", self.data, "-s", self.socket, *self.options, *options,
+            *self.wrapper, "tallyd", "-D", self.data, "-s", self.socket, *options,
             log=self.name, env={**self.env, **(env or {})})
         self.sandbox.callback(self._finish, self.process)
         return self
@@ -67,6 +81,8 @@ class Node:
 
     def wait_until_ready(self):
         wait_for(self.is_ready, f"{self} to be ready")
+        if not self.socket_only:  # for tests/lib/bin/tally, which may be running
+            self.sandbox.write(f"{self.name}/url.new", self.url() + "\n").rename(self.dir / "url")
         return self
 
     @property
@@ -134,9 +150,33 @@ class Node:
         """Return a new Client on the socket."""
         return Client(self.socket, **options)
 
-    def tally(self, *arguments, env=None, **options):
-        """Run the client against this node, with the options of run()."""
-        return tally(*arguments, env={"TALLY_SOCKET": self.socket, **(env or {})}, **options)
+    def key_file(self, tenant="default"):
+        """Return the file of an ordinary API key; see prepare_key in tests/lib/sh/remote.sh."""
+        path = self.dir / "api-keys" / tenant
+        if not path.exists():
+            run("sh", "-c", '. "$0" && prepare_key "$1"', SOURCE / "tests/lib/sh/remote.sh", tenant,
+                env={"TALLY_SOCKET": self.socket})
+        return str(path)
+
+    def remote_client(self, tenant="default", **options):
+        """Return a new Client on the public listener, with that key."""
+        key = Path(self.key_file(tenant)).read_text().strip()
+        return Client(self.url(), key=key, tenant=tenant, ca=self.ca, **options)
+
+    def remote_env(self, tenant="default"):
+        """Return the environment in which the CLI and the libraries connect likewise."""
+        return {"TALLY_URL": self.url(), "TALLY_KEY": self.key_file(tenant), "TALLY_CA": self.ca}
+
+    def remote_options(self):
+        """Return the same as options of the CLI, for a node without TLS."""
+        return ["-u", self.url(), "-k", self.key_file()]
+
+    def tally(self, *arguments, env=None, on_socket=False, **options):
+        """Run the client against this node, with the options of run(). Administration always
+        uses the socket; tests/lib/bin/tally lists the commands for data."""
+        program = "tally" if on_socket or self.socket_only else SOURCE / "tests/lib/bin/tally"
+        env = {"TALLY_SOCKET": self.socket, "TALLY_CA": self.ca, **(env or {})}
+        return run(program, *arguments, env=env, **options)
 
     def wait_for_tally(self, *arguments, **options):
         """Repeat a command until it succeeds, and return its Result."""
@@ -270,6 +310,11 @@ class Cluster:
 
     def followers(self):
         return self.others(self.leader())
+
+    @property
+    def urls(self):
+        """All public listeners, as a list for `tally -u` and tallyfs."""
+        return ",".join(node.url() for node in self)
 
     @property
     def sockets(self):
