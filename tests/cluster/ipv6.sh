@@ -11,6 +11,7 @@ if [ -z "${in_namespace-}" ]; then
 	in_namespace=1 exec unshare -n "$0"
 fi
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # membership and replication
 require ip jq
 ip link set lo up
 [ -n "$(ip -6 address show lo)" ] || {

@@ -8,6 +8,7 @@
 # TEST_SEED=N selects another schedule.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # faults of a node's disk
 
 seed=${TEST_SEED:-1}
 rounds=10

@@ -5,6 +5,7 @@
 # full disk is not fatal, and requests time out on a hung disk.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # faults of a node's disk
 
 export TALLY_MIN_FREE_BYTES=0 TALLY_RAFT_SNAPSHOT_ENTRIES=100
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=50 TALLY_RAFT_HEARTBEAT_MS=10

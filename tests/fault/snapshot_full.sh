@@ -6,6 +6,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # faults of a node's disk
 require jq
 
 export TALLY_RAFT_HEARTBEAT_MS=50

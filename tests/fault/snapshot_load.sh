@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # faults of a node's disk
 require curl jq
 
 has_failed_or_exited() {

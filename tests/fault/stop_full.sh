@@ -4,6 +4,7 @@
 # not fit into the store are replayed at the next start.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # faults of a node's disk
 
 is_stalled() {
 	grep -q 'committed writes wait for space' "$work/a/log"

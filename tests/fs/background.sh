@@ -3,6 +3,7 @@
 # A mount in the background releases its caller's descriptors.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # startup and configuration
 require flock
 
 setup() {

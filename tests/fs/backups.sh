@@ -5,6 +5,7 @@
 # shellcheck disable=SC2010,SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # backups and recovery
 
 start_daemon "$work/node"
 start_mount mnt

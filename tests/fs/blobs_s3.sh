@@ -15,6 +15,8 @@ export TALLY_BLOBS_BACKEND=s3 TALLY_BLOBS_S3=s3://tally/blobs TALLY_BLOBS_GRACE=
 start_daemon "$work/d"
 wait_for tally archive verify
 tally history limits --bytes off --yes >/dev/null
+on_socket start_mount admin # which can read the archive and backups
+admin=$mnt
 start_mount mnt
 b=$mnt/blobs
 
@@ -75,8 +77,8 @@ wait_for is_archived
 wait_for has_objects 0
 drop_cache
 for past in "history/$revision" "backups/$backup/tree"; do
-	cmp "$work/big" "$mnt/$past/blobs/big"
-	expect_value "$mnt/$past/blobs/old" old
+	cmp "$work/big" "$admin/$past/blobs/big"
+	expect_value "$admin/$past/blobs/old" old
 done
 
 echo "an online restore uploads the chunks again"
@@ -103,7 +105,7 @@ check_outage() {
 	rm "$b/new"
 	echo works >"$mnt/keys/key"
 	expect_value "$mnt/keys/key" works
-	expect_value "$mnt/history/$revision/blobs/old" old
+	expect_value "$admin/history/$revision/blobs/old" old
 	! tally --timeout 60 restore --from "$backup" --prefix big --yes 2>"$work/err" ||
 		fail "a restore succeeded"
 	expect_err 'object storage .* is unavailable'

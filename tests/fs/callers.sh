@@ -5,6 +5,7 @@
 # shellcheck disable=SC2016 # the inner shells expand their own arguments
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # the identities of local users
 require_root
 require setpriv jq
 

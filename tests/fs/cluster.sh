@@ -5,6 +5,7 @@ set -eu
 # shellcheck source=tests/lib/sh/mount.sh
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # membership and replication
 keep_leader
 
 # is FILE TEXT: the file has this content.

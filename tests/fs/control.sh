@@ -4,6 +4,7 @@
 set -eu
 # shellcheck source=tests/lib/sh/mount.sh
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # administration
 require jq
 
 start_daemon "$work/node"

@@ -4,6 +4,7 @@
 # times, and copying saved control files back runs no command.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # a copied command could do most harm as the administrator
 
 mtime() { date -u -r "$1" +%FT%T.%3NZ; }
 state() { tally backup list && tally config && tally get n; }

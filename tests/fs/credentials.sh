@@ -5,6 +5,7 @@
 set -eu
 # shellcheck source=tests/lib/sh/mount.sh
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # each client has its own listener or API key
 require openssl
 
 cd "$work"

@@ -13,6 +13,12 @@ setup() {
 	c=$mnt/ctl
 }
 
+# Continue with the mount of an administrator.
+administer() {
+	on_socket start_mount admin
+	c=$mnt/ctl
+}
+
 # fails_with ERRNO NAME LINE [PATTERN]: the command fails, and ctl/last_error matches.
 fails_with() {
 	expect_errno "$1" dd of="$c/$2" status=none <<<"$3"
@@ -174,6 +180,7 @@ test_options_are_those_of_the_command_line() {
 	echo 'n 1 --perm 600 --id once' >"$c/bump"
 	expect_value "$k/n" 1
 	prints 600 stat -c %a "$k/n"
+	administer
 	printf 'before the upgrade' >"$mnt/backups/new"
 	expect_json '.label == "before the upgrade"' "$mnt/backups/latest/manifest.json"
 	echo 'hourly --incremental --local' >"$mnt/backups/new"
@@ -189,6 +196,7 @@ test_durations_have_units() {
 }
 
 test_maintenance_commands_respond_with_their_result() {
+	administer
 	for line in '' 1 reload; do
 		expect_status 0 ctl reload "$line"
 		expect_match '"changed"'
@@ -201,6 +209,7 @@ test_maintenance_commands_respond_with_their_result() {
 }
 
 test_node_settings_are_changed() {
+	administer
 	echo '700 900' >"$c/rate-limit"
 	grep -q '"limit": 700, "burst": 900' "$mnt/config" || fail "rate-limit without a category"
 	echo 'values 1000 1500' >"$c/rate-limit"
@@ -212,15 +221,17 @@ test_node_settings_are_changed() {
 }
 
 test_api_keys_are_shown_to_root() {
+	administer
 	require_root
 	id=$(http admin/api/create -d '{"key_name":"robot","prefix":"app/"}' | jq -r .id)
 	wait_for has_content "$mnt/auth/keys/$id/key_name" robot
 	expect_value "$mnt/auth/keys/$id/prefix" app/
-	prints "$id" ls "$mnt/auth/keys"
+	prints "$(tally --json key list | jq -r '.keys[].id' | sort)" ls "$mnt/auth/keys"
 	prints 700 stat -c %a "$mnt/auth"
 }
 
 test_api_keys_are_named_as_in_the_cli() {
+	administer
 	for name in web twin twin all; do
 		http admin/api/create -d "{\"key_name\":\"$name\"}" >/dev/null
 	done
@@ -252,6 +263,7 @@ test_ttl_changes_the_expiry() {
 }
 
 test_a_wrong_guess_is_told_what_to_write() {
+	administer
 	cd "$mnt"
 	while IFS='|' read -r guess advice; do
 		not sh -c "$guess"

@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # monitoring
 require tmux jq
 export LC_ALL=C.UTF-8
 

@@ -93,8 +93,13 @@ check_restic() { # REPOSITORY
 	make_tree
 	head -c 5000000 /dev/urandom >"$b/large"
 	quietly restic -q init
-	# Endless files such as watches must not block a full backup.
-	quietly restic -q backup --exclude "$b/restic" "$mnt"
+	# Endless files such as watches must not block a full backup. Only an
+	# administrator can read all files.
+	local own=$mnt own_pid=$mount_pid
+	on_socket start_mount whole
+	quietly restic -q backup --exclude blobs/restic "$mnt" "$k" "$b"
+	stop_mount
+	mnt=$own mount_pid=$own_pid
 	quietly restic -q check --read-data
 	quietly restic -q restore latest --target restored
 	diff -r --no-dereference "$k/tree" "restored$k/tree"

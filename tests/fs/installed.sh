@@ -4,6 +4,7 @@
 # installed files are bound into place in a private mount namespace.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # startup and configuration
 
 root=$work/root
 ${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-binPROGRAMS \

@@ -7,7 +7,7 @@ set -eu
 require jq
 
 setup() {
-	start_daemon "$work/node" --listen-public 127.0.0.1:0
+	start_daemon "$work/node"
 	start_mount all
 	all=$mnt/keys
 	mkdir -p "$all/app/conf" "$all/apple" "$all/other" "$all/deep/er/down"

@@ -3,6 +3,7 @@
 # The files in logs/ can be read and followed with ordinary tools.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # monitoring
 require busybox curl jq
 
 export TALLY_LOG_ACCESS=yes

@@ -4,6 +4,7 @@
 # shellcheck disable=SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # startup and configuration
 
 start_daemon "$work/node"
 

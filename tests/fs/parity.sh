@@ -46,7 +46,7 @@ test_commands_for_contents_and_names() {
 }
 
 test_commands_for_attributes() {
-	tally chmod 5650 other
+	on_socket tally chmod 5650 other # an API key creates no set-ID file
 	[[ $(tally ls -l | grep other) == -rwSr-x--T* ]] || fail "special bits: $(tally ls -l)"
 	tally chmod 640 other
 	tally chown "$(id -u):$(id -g)" other
@@ -185,6 +185,7 @@ test_locks_are_listed() {
 }
 
 test_api_keys_are_managed_through_control_files() {
+	on_socket start_mount admin -o cache=none
 	# The secret is returned once, and only to its requester.
 	! echo lost >"$mnt/ctl/key/create" 2>/dev/null || fail "the secret would be lost"
 	! tally key list | grep -q lost || fail "an API key was created"
@@ -208,6 +209,7 @@ test_api_keys_are_managed_through_control_files() {
 }
 
 test_limits_and_tenants() {
+	on_socket start_mount admin -o cache=none
 	create_tenants shop
 	echo '{"tenant":"shop","limits":{"entries":1}}' >"$mnt/ctl/limits"
 	tally -t shop set a 1
@@ -217,10 +219,11 @@ test_limits_and_tenants() {
 	echo mounted >"$mnt/ctl/tenant/create"
 	prints 'default mounted shop' jq -r '[.tenants[].name] | join(" ")' "$mnt/auth/tenants.json"
 	echo '{"tenant":"mounted","yes":true}' >"$mnt/ctl/tenant/delete"
-	expect_status 1 tally -t mounted ls
+	expect_status 1 on_socket tally -t mounted ls
 }
 
 test_settings() {
+	on_socket start_mount admin -o cache=none
 	echo 'rate_limiters.events 77' >"$mnt/ctl/config"
 	tally rate-limit cache 55
 	tally config >"$work/config"
@@ -240,6 +243,7 @@ test_metrics() {
 }
 
 test_backups() {
+	on_socket start_mount admin -o cache=none
 	backup=$(tally backup create)
 	tally backup download latest "$work/backup"
 	cmp "$work/backup" "$mnt/backups/$backup/data"

@@ -72,11 +72,12 @@ test_appends_across_a_chunk_boundary_archive_only_the_new_bytes() {
 	for i in 2 5; do cmp "$work/log.$i" "$h/${versions[i]}/blobs/log"; done
 	rm "$mnt/blobs/log"
 	tally history limits --age 0 --yes >/dev/null
-	start_mount rebuilt
+	on_socket start_mount rebuilt
 	for i in 2 5; do cmp "$work/log.$i" "$mnt/history/${versions[i]}/blobs/log"; done
 }
 
 test_every_name_of_a_state_shows_the_same_read_only_tree() {
+	on_socket start_shared_mount admin # for backups/, while $h has an API key
 	for past in "$h/$first" "$h/$time" "$mnt/backups/$old/tree"; do
 		describe "$past" | diff "$work/then" - || fail "$past differs"
 		cmp -i 4194000 "$work/big" "$past/blobs/big" || fail "a seek in $past"
@@ -104,7 +105,7 @@ test_every_name_of_a_state_shows_the_same_read_only_tree() {
 	for name in .git 99999999 99999999999999999999999 2001-01-01T00:00:00Z 2200-01-01T00:00:00Z; do
 		expect_errno ENOENT ls "$h/$name"
 	done
-	grep -q 'history covers ' "$mnt/ctl/last_error" || fail "$(cat "$mnt/ctl/last_error")"
+	grep -q 'history covers ' "$h/../ctl/last_error" || fail "$(cat "$h/../ctl/last_error")"
 }
 
 test_get_and_history_read_the_past() {
@@ -116,7 +117,8 @@ test_get_and_history_read_the_past() {
 	expect_status 2 tally get --revision 1 --time "$time" added
 	expect_status 0 tally history --all app/host
 	[ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put attr put delete' ] || fail "$(cat "$work/out")"
-	grep -q "^$second 2.*Z put $(id -un)@.* app/host\$" "$work/out" || fail "$(cat "$work/out")"
+	grep -q "^$second 2.*Z put key:host@.*/$(id -un) app/host\$" "$work/out" ||
+		fail "$(cat "$work/out")"
 	[ "$(tally history --all --after "$second" app/host | wc -l)" -eq 1 ] || fail "history --after"
 	tally history --all /blobs/big | grep -q delete || fail "history of a blob"
 	[ -z "$(tally -t other history app/host)" ] || fail "history of another tenant"
@@ -125,6 +127,7 @@ test_get_and_history_read_the_past() {
 }
 
 test_backups_are_compared() {
+	on_socket start_mount admin
 	seq -f '{"key":"many/%g","value":"v"}' 1080 | tally load >/dev/null
 	new=$(tally backup create --incremental)
 	diff -r -x fifo "$mnt/backups/latest/tree/keys" "$k" || fail "the latest backup differs"
@@ -145,6 +148,7 @@ test_files_are_copied_back() {
 }
 
 test_removal_of_a_backup_does_not_enter_its_tree() {
+	on_socket start_mount admin
 	new=$(tally backup create --incremental)
 	tally backup diff "$old" "$new" >/dev/null
 	rm -r "$mnt/backups/$new"
@@ -153,7 +157,7 @@ test_removal_of_a_backup_does_not_enter_its_tree() {
 }
 
 test_tenants_and_prefixes_limit_the_past() {
-	start_mount other -o tenant=other
+	on_socket start_mount other -o tenant=other
 	[ "$(ls "$mnt/history/$first/keys")" = theirs ] || fail "wrong tenant in history/"
 	[ "$(ls "$mnt/backups/$old/tree/keys")" = theirs ] || fail "wrong tenant in a backup"
 	stop_mount
@@ -179,18 +183,20 @@ test_archive_shows_the_same_states_to_administrators_without_the_history() {
 	wait_for is_archived
 	tally history limits --age 0 --yes >/dev/null
 	expect_status 1 tally -k "$work/key" get --revision "$first" theirs
-	start_mount rebuilt
+	on_socket start_mount rebuilt
 	h=$mnt/history
 	for past in "$h/$first" "$h/$time" "$h/$old"; do
 		describe "$past" | diff "$work/then" - || fail "the rebuilt $past differs"
 	done
-	tally blob export --at "$first" "$work/export"
+	on_socket tally blob export --at "$first" "$work/export"
 	cmp "$work/big" "$work/export/big"
 	expect_errno ENOENT ls "$h/2001-01-01T00:00:00Z"
 	grep -q 'available: ' "$mnt/ctl/last_error" || fail "$(cat "$mnt/ctl/last_error")"
 }
 
 test_rebuilt_points_are_bounded_and_open_files_outlive_them() {
+	on_socket start_mount admin
+	h=$mnt/history
 	wait_for is_archived
 	tally history limits --age 0 --yes >/dev/null
 	exec 3<"$h/$second/keys/secret"

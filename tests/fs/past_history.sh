@@ -134,14 +134,14 @@ test_name_of_a_backup_selects_one_backup_of_the_tenant() {
 	theirs=$(tally -t other backup create private)
 	(umask 077 && tally key create --prefix app/ --role readonly reader >"$work/key")
 	expect_read latest app/host one
-	expect_status 1 tally get --at "$theirs" app/host
+	expect_status 1 on_socket tally get --at "$theirs" app/host
 	expect_err 'only the tenant "other"'
 	expect_status 1 tally -k "$work/key" get --at "$theirs" app/host
 	expect_err 'was not found'
 	expect_status 0 tally -k "$work/key" get --at release app/host
 	expect_status 1 tally -k "$work/key" get --at release many/z
 	second=$(tally backup create release)
-	expect_status 0 tally get --at release app/host
+	expect_status 0 on_socket tally get --at release app/host
 	expect_err "warning: several backups .* $second is the newest"
 }
 

@@ -3,6 +3,7 @@
 # The examples in the mount's README files work when pasted into a shell.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # the examples include administration
 
 start_daemon "$work/node"
 start_mount mnt

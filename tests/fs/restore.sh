@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # backups and recovery
 require jq curl python3
 
 export TALLY_ARCHIVE_DIR=$work/archive

@@ -5,6 +5,7 @@
 # that history never reaches another file.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # backups and recovery
 
 setup() {
 	start_daemon "$work/node"

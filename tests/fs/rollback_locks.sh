@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 . "$top_srcdir/tests/lib/sh/libtally.sh"
+use_socket # backups and recovery
 
 setup() {
 	start_daemon "$work/node"

@@ -10,6 +10,8 @@ same_as_source() { [ "$(describe "$1")" = "$(describe "$work/source")" ]; }
 start_daemon "$work/node"
 start_mount other
 other=$mnt
+on_socket start_mount admin # an API key creates no device
+admin=$mnt
 start_mount mnt
 grep -q " $mnt fuse.tallyfs [^ ]*nosuid,nodev" /proc/mounts ||
 	fail "not mounted nosuid,nodev: $(grep " $mnt " /proc/mounts)"
@@ -24,8 +26,9 @@ fi
 
 for space in keys blobs; do
 	d=$mnt/$space/copy
-	cp -a "$work/source" "$d"
-	same_as_source "$d" || fail "cp -a to $space: $(describe "$d")"
+	cp -a "$work/source" "$admin/$space/copy"
+	same_as_source "$admin/$space/copy" || fail "cp -a to $space: $(describe "$admin/$space/copy")"
+	wait_for same_as_source "$d"
 	wait_for same_as_source "$other/$space/copy"
 	[ "$(find "$d" -type p -o -type s | wc -l)" -eq 2 ] || fail "wrong types in the listing"
 	[ ! -e "$d/char" ] || expect_errno EACCES cat "$d/char"

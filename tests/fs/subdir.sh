@@ -79,7 +79,7 @@ test_only_the_prefix_is_watched_and_an_implicit_root_outlives_its_last_key() {
 		"$TALLY_SOCKET" >"$work/feeds" &
 	track $!
 	wait_for test -S "$work/relay"
-	TALLY_SOCKET=$work/relay start_mount implied -o subdir=keys/implied
+	TALLY_SOCKET=$work/relay on_socket start_mount implied -o subdir=keys/implied
 	wait_for grep -q 'prefix=implied&' "$work/feeds"
 	tally delete implied/key
 	wait_for is_missing "$mnt/key"

@@ -4,6 +4,7 @@
 # has a namespace in which /dev is $work/dev.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # monitoring
 require python3
 if ! unshare -m true; then
 	echo "needs the right to mount"

@@ -168,10 +168,8 @@ test_owners_modes_and_times() {
 	umask 022
 	touch "$k/m"
 	[ "$(stat -c '%a %u %s' "$k/m")" = "644 $(id -u) 0" ] || fail "touch"
-	mode=4750
-	[ -z "${TEST_TREE-}" ] || mode=750 # an API key creates no set-ID file
-	chmod $mode "$k/m"
-	[ "$(stat -c %a "$k/m")" = $mode ] || fail "chmod"
+	chmod 750 "$k/m"
+	[ "$(stat -c %a "$k/m")" = 750 ] || fail "chmod"
 	touch -d '2001-02-03 04:05:06.123456789 UTC' "$k/m"
 	[ "$(TZ=UTC stat -c %y "$k/m")" = '2001-02-03 04:05:06.123456789 +0000' ] ||
 		fail "touch -d: $(stat -c %y "$k/m")"
@@ -279,8 +277,16 @@ fits_the_disk() { # other tests write to the same disk
 		[ "$(avail "$mnt/blobs")" -le "$(($(avail "$work") + 100000))" ]
 }
 
+test_the_socket_permits_set_id_files() {
+	on_socket start_mount local
+	touch "$mnt/keys/m"
+	chmod 4750 "$mnt/keys/m"
+	prints 4750 stat -c %a "$mnt/keys/m"
+	finish
+}
+
 test_df_and_statfs() {
-	df "$mnt" | grep -q "$TALLY_SOCKET" || fail "df"
+	df "$mnt" | grep -qF "$(listener public)" || fail "df"
 	wait_for fits_the_disk
 	[ "$(stat -f -c %l "$mnt")" -eq 255 ] || fail "f_namelen"
 	finish

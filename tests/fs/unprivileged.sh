@@ -7,6 +7,7 @@ if [ "$(id -u)" -eq 0 ] && [ -z "${in_namespace:-}" ] && unshare -m true; then
 	in_namespace=yes exec unshare -m bash "$0"
 fi
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+use_socket # the identities of local users
 [ -z "${in_namespace:-}" ] || detach_inherited_mounts
 
 user=()

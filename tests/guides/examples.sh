@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 . "$top_srcdir/tests/guides/runbook"
+use_socket # the guides choose their own connections
 require jq
 
 # What to replace in the blocks: the paths of the packages, and a time before the

@@ -6,6 +6,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/guides/runbook"
+use_socket # the guides choose their own connections
 require jq
 
 run_locally

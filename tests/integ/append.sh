@@ -106,7 +106,7 @@ for name in restored replayed; do
 done
 
 echo "a cluster that was restored from an old backup needs no upgrade"
-rm -r restored/data
+rm -r restored/data restored/api-keys
 expect_status 0 tally restore --from "$top_srcdir/tests/data/backup-0.12.0-plain.tar" -D restored/data
 start_daemon "$work/restored"
 cp saved expected

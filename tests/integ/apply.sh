@@ -226,7 +226,7 @@ test_api_keys() {
 
 test_ordinary_users() {
 	require_root
-	cp "$(command -v tally)" "$work/tally"
+	cp "$(on_socket command -v tally)" "$work/tally"
 	chmod 755 "$work" "$work/node"
 	chmod 666 "$TALLY_SOCKET"
 	applies as_user apply "$src" home/app

@@ -6,6 +6,7 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # backups and recovery
 require jq script
 export TALLY_MIN_FREE_BYTES=1M
 

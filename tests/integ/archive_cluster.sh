@@ -6,6 +6,7 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 . "$top_srcdir/tests/lib/sh/minio.sh"
+use_socket # backups and recovery
 require python3 jq
 cd "$work"
 if [ "${TEST_FULL:-}" = 1 ]; then

@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # backups and recovery
 require jq python3
 cd "$work"
 export TALLY_MIN_FREE_BYTES=1M

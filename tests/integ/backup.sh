@@ -4,6 +4,7 @@
 # retention, and crashes during a backup.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # backups and recovery
 
 require jq
 

@@ -6,6 +6,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
+use_socket # backups and recovery
 
 samples=$top_srcdir/tests/data
 

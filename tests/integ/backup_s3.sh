@@ -6,6 +6,7 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
 . "$top_srcdir/tests/lib/sh/minio.sh"
+use_socket # backups and recovery
 
 url=s3://tally/site/one
 export TALLY_BLOBS_SCRUB=0 # block_opens needs files that are not open

@@ -4,6 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # backups and recovery
 require jq
 
 shows_backup() { # N PATTERN

@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
+use_socket # backups and recovery
 cd "$work"
 make_secret key
 repo="$work/it's here"

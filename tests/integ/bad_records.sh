@@ -4,6 +4,7 @@
 # from a healthy one. Without one, the node exits and leaves its files.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # backups and recovery
 require python3 jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50

@@ -3,6 +3,7 @@
 # tally bench counts the requests that the daemon executed, and cleans up.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # administration
 require jq
 cd "$work"
 start_daemon "$work/node"

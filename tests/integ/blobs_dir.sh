@@ -3,6 +3,7 @@
 # blobs.dir moves the chunks out of the data directory, and has one owner.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # startup and configuration
 
 head -c 100000 /dev/urandom >"$work/blob"
 start_daemon "$work/a"

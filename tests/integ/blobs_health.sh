@@ -4,6 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # monitoring
 require jq curl
 
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50

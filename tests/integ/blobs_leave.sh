@@ -4,6 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # membership and replication
 
 export TALLY_RAFT_HEARTBEAT_MS=50
 keep_leader

@@ -287,7 +287,7 @@ a_backup_restores_without_the_bucket() {
 
 # A rehearsal stores its chunks beside the original's, and deletes only its own.
 a_backup_restores_into_the_bucket() {
-	rm -r "$work/n4/data"
+	rm -r "$work/n4/data" "$work/n4/api-keys"
 	expect_status 1 env -u TALLY_BLOBS_BACKEND -u TALLY_BLOBS_KEY_FILE tally restore \
 		--from "$work/n1/data" --blobs-s3 s3://tally/blobs -D "$work/n4/data"
 	expect_err 'encrypted; give --blobs-encryption-key-file'

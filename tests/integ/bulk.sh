@@ -63,7 +63,8 @@ END
 test_golden_dump_round_trips() {
 	create_tenants golden
 	for _ in 1 2; do # the second time, every entry exists
-		prints "stored 9 entries" tally -t golden load "$golden"
+		# An API key would drop the set-ID bit.
+		prints "stored 9 entries" on_socket tally -t golden load "$golden"
 		dump_of golden >"$work/again"
 		sed 's/,"revision":[0-9]*}$/}/' "$golden" | diff - "$work/again"
 	done

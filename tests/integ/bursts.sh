@@ -4,6 +4,7 @@
 # store, the disk and the memory, and `tally compact` shrinks the log.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # the limits of a node, at which no API key can be created
 require python3 jq curl prlimit
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_STORE_SCRUB=0

@@ -3,6 +3,7 @@
 # --check-config rejects what a start rejects, and no setting is silently ignored.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # startup and configuration
 
 data=$work/node/data
 peer='listen: {peer: "127.0.0.1:0"}'

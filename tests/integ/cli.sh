@@ -30,7 +30,7 @@ test_several_operands() {
 test_values() {
 	prints '' tally set a/b hello
 	prints hello tally get a/b
-	prints '{"data":"hello","revision":2}' tally --json get a/b
+	prints '{"data":"hello","revision":4}' tally --json get a/b
 	prints "$(tally --version)" tally version
 	refused 1 '^tally: nope: no such entry$' tally get nope
 	create_tenants other
@@ -266,7 +266,7 @@ test_usage() {
 	refused 2 'either -s or -u' tally -s x -u http://127.0.0.1:8080 get a
 	refused 2 'TALLY_URL' env TALLY_URL=h:1 tally get a
 	expect_status 2 env TALLY_CA=/dev/null tally -s https://h get a
-	expect_status 2 tally -t a/b get a
+	expect_status 2 on_socket tally -t a/b get a
 	refused 2 '^tally: --tenant .* does not apply' tally -t acme backup delete x
 	expect_status 2 tally -t acme backup list
 	expect_status 2 tally -t acme config log.level debug
@@ -303,7 +303,7 @@ test_usage() {
 test_unreachable() {
 	refused 3 'cannot connect to .*/none: No such file' tally -s "$work/none" --timeout 1 set a b
 	expect_status 3 tally -s "$work/none" --timeout 1 health
-	refused 3 'is tallyd running' env TALLY_SOCKET="$work/none" tally get a
+	refused 3 'is tallyd running' on_socket env TALLY_SOCKET="$work/none" tally get a
 	# Root is refused only without its capabilities.
 	mkdir -m 0 "$work/closed"
 	set -- tally -s "$work/closed/sock" --timeout 1 get a
@@ -322,7 +322,7 @@ test_unreachable() {
 	expect_status 3 tally --timeout 1 get stopped
 	! grep -q waiting "$work/err" || fail "a short wait was reported"
 	expect_status 3 reap "$waiter"
-	grep -qx "tally: still waiting (no response from $TALLY_SOCKET yet)" \
+	grep -qx "tally: still waiting (no response from http://$(listener public) yet)" \
 		"$work/waited" || fail "a wait showed '$(cat "$work/waited")'"
 	kill -CONT "$daemon_pid"
 	wait_for tally get stopped

@@ -4,6 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # monitoring
 require_no_sanitizers
 
 start_node 1

@@ -6,6 +6,7 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 . "$top_srcdir/tests/lib/sh/rolling.sh"
+use_socket # membership and replication
 
 require curl jq python3
 

@@ -4,6 +4,7 @@
 # limits that a reload changes.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # administration
 require curl jq python3
 
 api=127.0.0.1:$(free_ports 1)

@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
+use_socket # backups and recovery
 require jq
 
 # Print all keys and blobs, without what a copy does not preserve.

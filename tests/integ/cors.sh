@@ -4,6 +4,7 @@
 # and a listener that exposes API keys is reported.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # each client has its own listener or API key
 require curl
 
 port=$(free_ports 1)

@@ -4,6 +4,7 @@
 # link starts none. The election timeout is too long to play any part.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # membership and replication
 require jq curl python3
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=60000

@@ -20,8 +20,8 @@ for language in $languages; do
 		esac
 	done
 done
-port=$(free_ports 1)
-start_daemon "$work/a" --listen-public "127.0.0.1:$port"
+start_daemon "$work/a"
+use_key default
 
 # spawn NAME INPUT COMMAND...: run a command in a process group of its own, with
 # its output in NAME.out and NAME.err, and its pid in NAME.pid.
@@ -52,13 +52,12 @@ for l in $languages; do spawn "$l" /dev/null "$l/counter" 'visits/a b'; done
 for l in $languages; do finish "$l" || fail "$l: $(cat "$l.err")"; done
 [ "$(sort ./*.out | xargs)" = '1 2 3 4' ] || fail "counted $(cat ./*.out)"
 
-echo "counter: over TCP with an API key"
-tally --json key create --role readwrite recipes | jq -r .key >api.key
+echo "counter: only the socket needs no API key"
 for l in $languages; do
-	TALLY_SOCKET=/nonexistent TALLY_URL=http://127.0.0.1:$port TALLY_KEY=api.key "$l/counter" tcp
-	! TALLY_URL=http://127.0.0.1:$port "$l/counter" tcp 2>/dev/null || fail "$l needs no key"
+	env -u TALLY_URL -u TALLY_KEY "$l/counter" socket
+	! env -u TALLY_KEY "$l/counter" socket 2>/dev/null || fail "$l needs no key"
 done
-value_is tcp 4 || fail "tcp is $(tally get tcp)"
+value_is socket 4 || fail "socket is $(tally get socket)"
 
 echo "cron-once: one host runs the job, and a failure is reported"
 for l in $languages; do spawn "$l" /dev/null "$l/cron-once" cron/all tally bump runs; done

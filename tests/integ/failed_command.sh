@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # backups and recovery
 require jq
 
 # The crashes are deliberate, so they need no core file or sanitizer report.

@@ -9,6 +9,7 @@ require jq
 
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=300 TALLY_RAFT_HEARTBEAT_MS=50
 start_cluster
+at 2 prepare_key default
 export TALLY_SOCKET="$all_sockets"
 
 tally watch w --limit 60 >"$work/watched" 2>"$work/watch.err" &

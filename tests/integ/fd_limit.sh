@@ -3,6 +3,7 @@
 # Idle connections cannot take the descriptors that the log needs.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # startup and configuration
 require prlimit python3
 
 port=$(free_ports 1)

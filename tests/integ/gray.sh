@@ -3,6 +3,7 @@
 # Gray failures: a hanging disk, a wrong clock, and expiry without a leader.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # membership and replication
 require jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require_no_sanitizers

@@ -14,6 +14,7 @@ start() { # NAME [SETTING...]
 	start_configured "$@" 'listen: {private: "127.0.0.1:0"}'
 	tally history limits --bytes 1M --yes
 	create_tenants shop
+	prepare_key default
 	tally key create admin --role admin >admin.key
 	tally key create user --role readwrite >user.key
 }
@@ -139,8 +140,8 @@ test_a_backup_has_what_has_expired() {
 	tally backup create
 	check_recovery
 	recovers get 1 get get --at "$time"
-	refused 1 'no archive or backup' tally -t shop get get --at $((good - 1))
-	refused 2 'check its preview' tally -t shop diff "$time"
+	refused 1 'no archive or backup' on_socket tally -t shop get get --at $((good - 1))
+	refused 2 'check its preview' on_socket tally -t shop diff "$time"
 	tally key create shop -t shop --role readonly >shop.key
 	refused 1 'expired.*a backup may have it' tally -s "$TALLY_SOCKET" -k shop.key get get --at "$time"
 	tally history limits --age off --yes

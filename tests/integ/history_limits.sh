@@ -4,6 +4,7 @@
 # cluster.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # administration
 require python3 jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_HEARTBEAT_MS=50

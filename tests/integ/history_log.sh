@@ -26,7 +26,7 @@ load_keys() { seq "$2" | sed "s|.*|{\"key\":\"$1/&\",\"value\":\"$3\"}|" | tally
 setup() {
 	keep_leader
 	start_node 1 --name one
-	on 1 set app/host old
+	on_socket on 1 set app/host old
 	start_node 2 --name two --join "$(peer 1)"
 	use 2
 	printf 'a\0b' >binary
@@ -37,6 +37,7 @@ setup() {
 has_expired() { changes app/brief | grep -q expire; }
 
 test_operations_and_authors() {
+	use_socket # to compare a local user with an API key
 	tally -k deploy.key set app/host new
 	tally append app/host er
 	tally set app/hostname other
@@ -141,6 +142,7 @@ test_diffs() {
 	cp out patch
 
 	# An administrator can compare older points.
+	use_socket
 	tally history limits --age off --yes
 	expect_status 1 tally diff early late /
 	cmp out patch || fail "rebuilt points give another diff"

@@ -3,6 +3,7 @@
 # Cluster formation, names, wiped nodes, clones and standbys.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # membership and replication
 require jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 

@@ -4,6 +4,7 @@
 # Revoked and expired API keys are refused.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # each client has its own listener or API key
 require jq
 
 setup() {

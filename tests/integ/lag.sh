@@ -3,6 +3,7 @@
 # A follower behind a slow link exceeds max_lag_ms, and clients leave it.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # membership and replication
 require python3 jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 

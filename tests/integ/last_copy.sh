@@ -5,6 +5,7 @@
 # check that the daemon gathers the facts for them and acts on them.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # backups and recovery
 require jq curl strace
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 election_timeout_ms=500

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* libtally_api VERSION: call each function of the installed libtally against
- * the empty daemon at TALLY_SOCKET. Built and run by libtally_install.sh. */
+ * the empty daemon at TALLY_URL. Built and run by libtally_install.sh. */
 #define _POSIX_C_SOURCE 200809L /* for unsetenv */
 #include <tally.h>
 
@@ -70,7 +70,7 @@ static void test_options(void)
 	CHECK(!tally_client_get(other, "c", NULL, NULL, NULL));
 	CHECK(
 	    tally_client_get(client, "c", NULL, NULL, NULL) == TALLY_ENOTFOUND);
-	CHECK(equals(tally_client_source(other), getenv("TALLY_SOCKET")));
+	CHECK(equals(tally_client_source(other), getenv("TALLY_URL")));
 	CHECK(tally_client_rollbacks(other) == 0);
 	tally_client_close(other);
 	for (size_t i = 0; i < sizeof(invalid) / sizeof(*invalid); i++) {

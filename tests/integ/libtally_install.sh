@@ -36,6 +36,7 @@ sed -n '/^\.EX/,/^\.EE/{/^\.E/d;s/\\e/\\/g;p}' "$top_srcdir/doc/man/libtally.3" 
 build_with_libtally "$work/manual.c" "$work/manual"
 start_daemon "$work/a"
 create_tenants t
+use_key t
 "$work/api" "$(tally --version | grep -oE '[0-9]+\.[0-9]+\.[0-9]+' | head -n 1)"
 expect_status 0 "$work/manual"
 expect_out 1

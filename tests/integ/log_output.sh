@@ -5,6 +5,7 @@
 set -eu
 PATH=$PATH:/usr/sbin
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # monitoring
 require curl jq logrotate
 
 has_event() { tally --json logs --lines 10000 | jq -es "any(.event == \"$1\")"; }

@@ -4,6 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # monitoring
 require curl jq
 
 # A loaded test machine is not a healthy one.

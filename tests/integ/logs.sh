@@ -4,6 +4,7 @@
 # reading them with HTTP and `tally logs`.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # monitoring
 require curl jq
 
 log=$work/tallyd.log

@@ -3,6 +3,7 @@
 # `tally compact` and `tally scrub` in a cluster, and the background scrub.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # administration
 require python3 jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_MIN_FREE_BYTES=0 TALLY_BLOBS_SCRUB=0

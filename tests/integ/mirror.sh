@@ -10,12 +10,12 @@ require curl jq python3
 once() { tally mirror app once --once "$@"; }
 
 setup() {
-	start_daemon "$work/a" --listen-public 127.0.0.1:0
+	start_daemon "$work/a"
 	tally set app/a 1
 	tally set app/sub/b 2
 	tally set app/empty ''
 	tally set app2/other 3
-	tally chmod 4750 app/a
+	on_socket tally chmod 4750 app/a # an API key creates no set-ID file
 	tally symlink app/link sub/b
 	echo '{"type":"fifo","key":"app/fifo"}' | tally load
 	[ "$(id -u)" != 0 ] || tally chown 12:34 app/sub/b

@@ -12,7 +12,7 @@ unshare --mount true || skip "cannot create a mount namespace"
 
 setup() {
 	chmod 755 "$work"
-	start_daemon "$work/a" --listen-public 127.0.0.1:0
+	start_daemon "$work/a"
 }
 
 # named NAME: make it the prefix and the directory of `once`.
@@ -404,7 +404,7 @@ test_an_ordinary_user_has_a_default_state_and_a_view() {
 	as_user() { env -u TALLY_MIRROR_STATE -u XDG_STATE_HOME HOME="$work/home" \
 		setpriv --reuid 4321 --regid 4321 --clear-groups "$@"; }
 	require_user_namespaces as_user
-	mkdir home && cp "$(command -v tally)" home
+	mkdir home && cp "$(on_socket command -v tally)" home
 	tally key create --role readonly user >home/key
 	chown -R 4321:4321 home
 	tally set user/sub/conf 1 --perm 400
@@ -432,7 +432,7 @@ test_the_home_directory_can_be_mirrored() {
 	set -- env -u TALLY_MIRROR_STATE -u XDG_STATE_HOME HOME="$work/dot" \
 		setpriv --reuid 4321 --regid 4321 --clear-groups
 	require_user_namespaces "$@"
-	mkdir dot && cp "$(command -v tally)" dot
+	mkdir dot && cp "$(on_socket command -v tally)" dot
 	tally key create --role readonly dot >dot/key
 	chown -R 4321:4321 dot
 	set -- "$@" env -u TALLY_SOCKET "$work/dot/tally" -u "http://$(listener public)" \

@@ -3,6 +3,7 @@
 # Clients never mix clusters, and they detect a rollback of a node's data.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # backups and recovery
 require jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 

@@ -21,5 +21,6 @@ pip --python venv/bin/python install --no-index --find-links . "tallyfs==$versio
 ls venv/lib/python3*/site-packages/tallyfs/py.typed
 
 start_daemon "$work/a"
+use_key default
 venv/bin/python -I -c 'import tallyfs; tallyfs.Client().set("greeting", "hello")'
 [ "$(tally get greeting)" = hello ] || fail "the module stored $(tally get greeting)"

@@ -4,6 +4,7 @@
 # and can be changed at run time. The socket is exempt.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # each client has its own listener or API key
 
 limits() {
 	printf 'public_role: readwrite\nrate_limiters:\n' >"$work/tally.yaml"

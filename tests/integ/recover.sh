@@ -3,6 +3,7 @@
 # tally log-info, recover and doctor on one node. See also recover_cluster.sh.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # backups and recovery
 
 require jq
 dir=$work/a/data

@@ -4,6 +4,7 @@
 # nothing if the file is invalid.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # administration
 
 yaml=$work/tally.yaml
 printf '%s\n' 'log:' '  level: info' 'max_value_size: 10' >"$yaml"

@@ -3,6 +3,7 @@
 # Online restore on a single node: sources, scopes, refusals, undo and crashes.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # backups and recovery
 require jq curl script python3
 
 start_archiving() { # [SETTING]

@@ -4,6 +4,7 @@
 # chunks, and the history that a restored cluster inherits.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # backups and recovery
 require jq curl
 
 expect_source() { # SCOPE ENTRIES

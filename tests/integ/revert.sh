@@ -36,6 +36,7 @@ setup() {
 	start_node 2 --name two --join "$(peer 1)"
 	use 2
 	create_tenants shop late
+	for tenant in shop late; do prepare_key $tenant; done
 	(umask 077 && tally key create --role readwrite --prefix app/ deploy >deploy.key)
 
 	for key in app/host app/hostname app/port other; do tally set $key good; done
@@ -70,7 +71,7 @@ would revert: 1 added, 1 changed, 1 removed"
 	refuses 1 'append a slash' revert 2026-01 --yes
 	expect_status 0 tally revert app/ --since 2h --author deploy --yes
 	has app/host=good app/port=good app/junk=- app/hostname=better other=better
-	tally history --all app/host | tail -n 1 | grep '@two app/host (revert)'
+	tally history --all app/host | tail -n 1 | grep "key:host@two/.* app/host (revert)"
 	undo
 	has app/host=bad app/port=- app/junk=bad
 }
@@ -136,7 +137,7 @@ test_no_listed_revision_is_ignored() {
 	deploy_bad_values
 	refuses 1 'one of the listed.*"default"' revert "$foreign" "$first" --yes
 	refuses 1 'one of the listed' revert "$foreign" "$first" app/host --yes
-	expect_status 0 tally revert "$foreign" "$first" --all-tenants --yes
+	expect_status 0 on_socket tally revert "$foreign" "$first" --all-tenants --yes
 	has app/host=good app/port=-
 	expect_status 1 tally -t shop get price
 }
@@ -246,7 +247,7 @@ test_a_restore_of_all_tenants_and_its_undo() {
 	refuses 1 'nothing at or below /keys/app/typo' restore "$start" app/typo --yes
 	expect_status 0 tally restore "$start" --yes
 	[ "$(tally -t shop get cart)$(tally -t late ls)" = old ] || fail "$(cat out)"
-	undo
+	on_socket undo
 	[ "$(tally -t shop get cart)$(tally -t late get key)" = newnew ] || fail "$(cat out)"
 	expect_status 0 tally -t shop restore --revision "$start" --yes
 	has app/host=new

@@ -9,7 +9,7 @@ unshare --map-root-user --mount true || skip "cannot create a mount namespace"
 . "$top_srcdir/tests/lib/sh/mirror.sh"
 
 setup() {
-	start_daemon "$work/node" --listen-public 127.0.0.1:0
+	start_daemon "$work/node"
 	url="http://$(listener public)"
 	tally set web/conf good
 	key=$(tally key create edge --role readonly --prefix web/)
@@ -100,7 +100,7 @@ test_any_error_fails_until_the_key_is_revoked() {
 	tally key disable "$key"
 	refused 1 again tally rollout web
 	tally key revoke all
-	tally rollout web
+	on_socket tally rollout web
 }
 
 test_reports_cannot_break_the_metrics() {

@@ -4,6 +4,7 @@
 # user. test_local_files.py covers the commands that write.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # startup and configuration
 
 if [ "$(id -u)" -ne 0 ]; then
 	echo "requires root"

@@ -6,6 +6,7 @@
 # shellcheck disable=SC2016 # the generated scripts expand their variables
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # the test runner
 run=$top_srcdir/tests/run
 
 # Make $work a build directory and a source tree.

@@ -3,6 +3,7 @@
 # contrib/dev/cluster starts, finds and stops a node for an ordinary user.
 set -eu
 . "${top_srcdir:?}/tests/guides/newcomer"
+use_socket # startup and configuration
 
 install -m 755 "$top_srcdir/contrib/dev/cluster" contrib/dev
 FIRST_PORT=$(free_ports 1)

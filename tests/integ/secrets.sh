@@ -4,6 +4,7 @@
 # mistake. Then search all outputs, logs and bundles for it.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # startup and configuration
 require curl jq openssl tar
 
 cd "$work"

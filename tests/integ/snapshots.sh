@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # membership and replication
 require jq
 
 # An election would fail the writes, but the restart of both voters needs one.

@@ -4,6 +4,7 @@
 # missing directories with the right modes.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # startup and configuration
 
 # refuses_to_start STATUS PATTERN OPTION...
 refuses_to_start() {

@@ -3,6 +3,7 @@
 # A support bundle describes the node, and contains no value and no secret.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # monitoring
 require jq tar
 
 cd "$work"

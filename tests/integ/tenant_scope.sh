@@ -4,6 +4,7 @@
 # cannot produce privileged files.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # each client has its own listener or API key
 require jq b2sum script
 
 port=$(free_ports 1)

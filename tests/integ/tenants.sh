@@ -4,6 +4,7 @@
 # from a deleted one of its name.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # administration
 require jq curl
 
 setup() {

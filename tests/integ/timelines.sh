@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
+use_socket # backups and recovery
 export TALLY_MIN_FREE_BYTES=1M
 
 start() {

@@ -4,6 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # monitoring
 require curl jq
 /usr/bin/python3 -c 'import opentelemetry.proto' 2>/dev/null || {
 	echo "python3-opentelemetry-proto is not installed"

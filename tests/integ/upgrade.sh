@@ -4,6 +4,7 @@
 # tallyd linked with next_format.c, and supports one more log format.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # membership and replication
 require curl jq
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 . "$top_srcdir/tests/lib/sh/rolling.sh"

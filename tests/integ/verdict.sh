@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # monitoring
 require curl jq python3
 
 status_has() { # N FILTER

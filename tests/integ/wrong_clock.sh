@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # membership and replication
 require_no_sanitizers
 
 has_committed() { on "$1" --json status | jq -e '.visible_index == .applied_index'; }

@@ -11,6 +11,7 @@ if [ $$ -ne 1 ]; then
 	exec unshare --mount --pid --fork --kill-child --mount-proc bash "$0" "$@"
 fi
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # these tests choose their own programs and connections
 detach_inherited_mounts
 
 # Switch to a copy of the host's root file system in /mnt/root, which `inside`

@@ -15,6 +15,7 @@ if [ $$ -ne 1 ]; then
 	exec unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0" "$@"
 fi
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # these tests choose their own programs and connections
 detach_inherited_mounts
 mount -n -t tmpfs -o mode=755 run /run
 ip link set lo up

@@ -32,7 +32,8 @@ node_id() { # N
 on() {
 	local socket="$work/n$1/sock"
 	shift
-	tally -s "$socket" ${on_timeout:+--timeout "$on_timeout"} "$@"
+	[ -z "${socket_only-}" ] || set -- -s "$socket" "$@"
+	TALLY_SOCKET=$socket tally ${on_timeout:+--timeout "$on_timeout"} "$@"
 }
 
 # use N: make the node the current daemon.

@@ -9,11 +9,14 @@
 . "$top_srcdir/tests/lib/sh/expect.sh"
 . "$top_srcdir/tests/lib/sh/daemon.sh"
 . "$top_srcdir/tests/lib/sh/http.sh"
+. "$top_srcdir/tests/lib/sh/remote.sh"
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/tally-integ-XXXXXX")
 daemon_pids=
 unset TALLY_SOCKET TALLY_URL TALLY_KEY TALLY_TENANT
 export TALLY_MIRROR_STATE="$work/.mirrors"
+# Commands for data use TCP and an API key. A named test inherits its script's PATH.
+PATH=$top_srcdir/tests/lib/bin:${PATH#"$top_srcdir/tests/lib/bin:"}
 
 # cleanup [STATUS]: the exit trap. After a failure, it prints the daemons' logs.
 cleanup() {

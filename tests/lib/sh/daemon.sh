@@ -5,12 +5,18 @@
 # daemon, which $TALLY_SOCKET, $daemon_dir and $daemon_pid identify.
 
 # spawn_daemon DIR [OPTION...]: start tallyd without waiting, prefixed by the
-# command in $wrapper, and make it the current daemon.
+# command in $wrapper, and make it the current daemon. Unless the test has called
+# use_socket, its public listener is on a loopback port that survives restarts.
 spawn_daemon() {
 	daemon_dir=$1
 	shift
 	mkdir -p "$daemon_dir"
 	export TALLY_SOCKET="$daemon_dir/sock"
+	if [ -z "${socket_only-}" ]; then
+		[ -e "$daemon_dir/url" ] || echo "http://127.0.0.1:$(free_ports 1)" >"$daemon_dir/url"
+		[ -e "$daemon_dir/data" ] || rm -rf "$daemon_dir/api-keys"
+		set -- --listen-public "$(cut -d / -f 3 "$daemon_dir/url")" "$@"
+	fi
 	${wrapper-} tallyd -D "$daemon_dir/data" -s "$daemon_dir/sock" "$@" >>"$daemon_dir/log" 2>&1 &
 	daemon_pid=$!
 	echo "$daemon_pid" >"$daemon_dir/pid"

@@ -6,6 +6,7 @@
 # exit.
 
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+use_socket # faults of a node's disk
 require_root
 [ -e /dev/loop-control ] || skip "needs loop devices"
 

@@ -40,13 +40,22 @@ end_mounts() {
 }
 trap end_mounts EXIT
 
-# start_mount NAME [-o OPTIONS]: mount $TALLY_SOCKET on $work/NAME, logging to
-# $work/NAME.fs/log. Sets $mnt, and $mount_pid to the supervisor.
+# start_mount NAME [-o OPTIONS]: mount the nodes of $TALLY_SOCKET on $work/NAME,
+# over TCP and with an ordinary API key unless the options have a keyfile. It logs
+# to $work/NAME.fs/log. Sets $mnt, and $mount_pid to the supervisor.
 start_mount() {
+	local source=$TALLY_SOCKET key
 	mnt=$work/$1
 	mkdir -p "$mnt" "$work/$1.fs"
 	shift
-	tallyfs -f "$@" "$TALLY_SOCKET" "$mnt" >>"$mnt.fs/log" 2>&1 &
+	if [ -z "${socket_only-}" ]; then
+		source=$(use_url && echo "$TALLY_URL")
+		if [[ $* != *keyfile=* ]]; then
+			key=$(use_key default && echo "$TALLY_KEY")
+			set -- "$@" -o "keyfile=$key"
+		fi
+	fi
+	tallyfs -f "$@" "$source" "$mnt" >>"$mnt.fs/log" 2>&1 &
 	mount_pid=$!
 	mounts="$mounts $mnt"
 	mount_pids="$mount_pids $mount_pid"

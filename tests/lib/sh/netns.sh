@@ -9,6 +9,7 @@
 
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
+use_socket # each node has its own loopback interface
 tools=${top_builddir:?}/tests/cluster
 net=tally$$
 mounts=
