@@ -134,9 +134,10 @@ static int check_key_tenant(struct request *r)
 
 	if (before.p && !tally_bytes_eq(before, tenant))
 		return request_fail(r, TALLY_EAUTH,
-		    "the new API key belongs to another tenant than the one "
-		    "that it replaces; use a key of the same tenant, or "
-		    "restart the client");
+		    "this API key belongs to another tenant than the client "
+		    "has "
+		    "selected or used so far; use a key of that tenant, or "
+		    "restart the client without selecting one");
 	(void)snprintf(line, sizeof(line), "X-Tally-Key-Tenant: %.*s\r\n",
 	    (int)tenant.len, (const char *)tenant.p);
 	http_req_add_headers(r->http, line);

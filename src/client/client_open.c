@@ -176,6 +176,9 @@ int tally_open(
 	tally_shared_init();
 	t = tally_new(struct tally);
 	t->tenant = tally_strdup(tenant);
+	/* Requests never name the default, so the key must belong to it. */
+	if (opts->tenant && strcmp(tenant, "default") == 0)
+		(void)snprintf(t->key_tenant, sizeof(t->key_tenant), "default");
 	t->fence = opts->fence ? tally_strdup(opts->fence) : NULL;
 	t->deadline_ms =
 	    opts->deadline_ms ? opts->deadline_ms : CLIENT_DEADLINE_MS;

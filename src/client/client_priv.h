@@ -375,7 +375,7 @@ struct tally {
 	_Atomic tally_msec congested_ms; /* when that was measured */
 	/* tally_shared_lock() protects the remaining fields. */
 	char cluster[CLIENT_VALUE_MAX]; /* the pinned cluster id, or "" */
-	char key_tenant[TALLY_TENANT_MAX + 1]; /* of the first key, or "" */
+	char key_tenant[TALLY_TENANT_MAX + 1]; /* that keys need, or "" */
 	struct tally_conn *idle;
 	unsigned idle_count;
 };

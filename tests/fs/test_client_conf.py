@@ -105,6 +105,7 @@ CASES = {
     "tenant": Case("shop", host=SHOP),
     "tenant variable": Case("own", host=SHOP, env={"TALLY_TENANT": "own"}),
     "tenant option": Case("default", host=SHOP, options={"tenant": "default"}),
+    "default tenant, other key": Case(error="belongs to", options={"tenant": "default"}),
     "mixed list, tenant": Case(error="only some.*tenant", host=SHOP,
                                options={"source": "{socket},/absent"}),
 

@@ -795,7 +795,9 @@ class _Cluster:
         self.slack = 0.0
         self.current = self.nodes[0]
         self.idle: list[_Connection] = []
-        self.id = self.key_tenant = ""
+        self.id = ""
+        # Requests never name the default tenant, so the key must belong to it.
+        self.key_tenant = "default" if tenant == "default" else ""
         self.rollbacks = 0
         self.is_closed = False
 
