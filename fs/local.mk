@@ -21,6 +21,8 @@ libfs_a_SOURCES = \
 	fs/blob/chunk_keepalive.h \
 	fs/blob/chunk_list.c \
 	fs/blob/chunk_list.h \
+	fs/blob/siblings.c \
+	fs/blob/siblings.h \
 	fs/blob/transfer.c \
 	fs/blob/transfer.h \
 	fs/core/attr_cache.c \

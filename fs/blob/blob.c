@@ -16,9 +16,9 @@
 #include "fs/blob/pages.h"
 #include "fs/blob/reader.h"
 #include "fs/blob/chunk_keepalive.h"
+#include "fs/blob/siblings.h"
 #include "fs/blob/transfer.h"
 #include "fs/core/attr_cache.h"
-#include "fs/core/barrier.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/core/removals.h"
 #include "fs/core/writeback.h"
@@ -77,29 +77,6 @@ static unsigned count_writers(struct inode *n)
 	}
 	inode_unlock(n);
 	return count;
-}
-
-/* --- siblings
- *
- * A descriptor that was opened before another host replaced the blob has an
- * inode, and so a buffer, of its own. Siblings share their writes through the
- * store: using one commits the others, and each commit is a barrier. */
-
-static void commit_siblings(struct fs *fs, struct caller *c, struct inode *n)
-{
-	const int err = writeback_sync_siblings(fs, c, n);
-
-	(void)err; /* their own descriptors report it */
-}
-
-/* Make the kernel ask before it reads n's current sibling from its cache. */
-static void recall_current(struct fs *fs, const struct inode *n)
-{
-	struct inode *current = inode_by_ino(fs->inodes, n->ino);
-
-	if (current)
-		(void)kernel_attr_recall(fs, current);
-	inode_put(fs->inodes, current);
 }
 
 /* --- versions, with the I/O lock held */
@@ -383,8 +360,7 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 	if (b->is_dirty) {
 		end_edits(n);
 		(void)kernel_attr_recall(fs, n);
-		if (barrier_has_sibling(fs->barrier, n))
-			barrier_pass(fs, n->space, b->base->attr.revision);
+		siblings_after_commit(fs, n, b->base->attr.revision);
 	}
 	return entry_commit_batch(fs, c, n);
 }
@@ -603,7 +579,7 @@ static int blob_write(
 	bool may_grow;
 	int err;
 
-	commit_siblings(fs, c, n);
+	siblings_commit(fs, c, n);
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
@@ -623,8 +599,7 @@ static int blob_write(
 	inode_end_io(n);
 	if (may_grow)
 		pages_end_write(n, &b->pages, size);
-	if (n->is_superseded)
-		recall_current(fs, n);
+	siblings_after_write(fs, n);
 	return err;
 }
 
@@ -805,7 +780,7 @@ static int blob_getattr(
 	int err;
 
 	if (!entry_get_kept(c, n, &attr))
-		commit_siblings(fs, c, n);
+		siblings_commit(fs, c, n);
 	err = entry_get_attr(fs, c, n, &attr);
 	if (err)
 		return err;
@@ -851,7 +826,7 @@ static int blob_getattr(
 static int blob_setattr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setattr *s)
 {
-	commit_siblings(fs, c, n);
+	siblings_commit(fs, c, n);
 	return entry_setattr(fs, c, n, s);
 }
 
@@ -927,7 +902,7 @@ static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 	int err;
 
 	if (!h->uses_pages) /* otherwise a GETATTR has preceded it */
-		commit_siblings(fs, c, h->inode);
+		siblings_commit(fs, c, h->inode);
 	err = read_once(fs, c, h, offset, len, out);
 	if (err != TALLY_EACCES)
 		return err;
