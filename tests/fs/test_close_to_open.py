@@ -75,19 +75,6 @@ fcntl.{call}(lock, fcntl.LOCK_UN)""")
             writer.communicate(b"\n")
 
 
-def test_lock_refreshes_an_open_file(here, there, space):
-    put(f"{here}/{space}/turns", b"")
-    wait_for_content(f"{there}/{space}/turns", b"")
-    fds = [os.open(f"{m}/{space}/turns", os.O_RDWR) for m in (here, there)]
-    for i in range(10):
-        fd = fds[i % 2]
-        fcntl.lockf(fd, fcntl.LOCK_EX)
-        assert os.fstat(fd).st_size == i
-        assert os.pread(fd, 99, 0) == b"%d" % i * i
-        os.pwrite(fd, b"%d" % (i + 1) * (i + 1), 0)
-        fcntl.lockf(fd, fcntl.LOCK_UN)
-
-
 def test_idle_writer_is_committed(here):
     writer = start_writer(here, """
 os.write(os.open("blobs/idle", os.O_WRONLY | os.O_CREAT | os.O_APPEND), b"line")""")

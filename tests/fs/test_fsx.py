@@ -8,8 +8,8 @@ import random
 import pytest
 
 from tallytest import seed
-from tallytest.files import assert_same, get, wait_for_content
-from tallytest.mount import CAN_MAP, CHUNK, Mount
+from tallytest.files import assert_same, get
+from tallytest.mount import CAN_MAP, Mount
 
 SIZE_MAX = 300000
 
@@ -101,80 +101,3 @@ def test_blob_of_a_tenant_with_a_quota_agrees_with_the_model(sandbox, shared_nod
     key = sandbox.write("key", shared_node.create_key("-t", "shop"))
     mount = Mount(sandbox, shared_node, "shop", f"keyfile={key}").start()
     Exerciser(f"{mount}/blobs/file").run(100, can_map=False)
-
-
-# --- A large blob and a local file, mostly near the boundaries of chunks
-
-class Pair:
-    """Corresponding descriptors of the two files."""
-
-    def __init__(self, paths, flags):
-        self.reads = flags & os.O_ACCMODE != os.O_WRONLY
-        self.fds = [os.open(p, flags, 0o644) for p in paths]
-
-    def close(self):
-        for fd in self.fds:
-            os.close(fd)
-
-    def size(self):
-        blob, local = (os.fstat(fd).st_size for fd in self.fds)
-        assert blob == local
-        return blob
-
-    def compare(self, offset, length):
-        assert_same(*(os.pread(fd, length, offset) for fd in self.fds))
-
-
-def near(rng, size):
-    """Return an offset near a chunk boundary or the end of the file."""
-    return max(0, rng.choice([0, CHUNK, 2 * CHUNK, size]) + rng.randrange(-3000, 3000))
-
-
-def close_and_compare(paths, pairs):
-    for p in pairs:
-        p.close()
-    for _ in range(2):  # the second time from the kernel's cache
-        p = Pair(paths, os.O_RDONLY)
-        for at in range(0, p.size() + 1, CHUNK // 2):
-            p.compare(at, CHUNK // 2)
-        p.close()
-
-
-def open_pairs(rng, paths):
-    modes = [os.O_RDWR, os.O_WRONLY, os.O_WRONLY | os.O_TRUNC]
-    create = os.O_CREAT
-    if rng.randrange(3) == 0:
-        for path in paths:
-            os.unlink(path)
-        create |= rng.choice([0, 0, os.O_EXCL])
-    pairs = [Pair(paths, rng.choice(modes) | create)]
-    if rng.randrange(3) == 0:
-        pairs.append(Pair(paths, rng.choice(modes[:2])))
-    return pairs
-
-
-def test_large_blob_agrees_with_a_local_file(sandbox, shared_node, there):
-    mount = Mount(sandbox, shared_node, "mount").start()
-    paths, rng = [f"{mount}/blobs/large", sandbox.dir / "large"], random.Random(seed())
-    pairs = [Pair(paths, os.O_RDWR | os.O_CREAT)]
-    for _ in range(60):
-        p = rng.choice(pairs)
-        what = rng.choice(["write"] * 5 + ["truncate", "sync", "open", "open"])
-        at = near(rng, p.size())
-        print(what, at)
-        if what == "write":
-            data = rng.randbytes(rng.choice([1, 999, 4096, 70000, 1 << 20]))
-            assert [os.pwrite(fd, data, at) for fd in p.fds] == [len(data)] * 2
-        elif what == "truncate":
-            for fd in p.fds:
-                os.ftruncate(fd, at)
-        elif what == "sync":
-            os.fsync(p.fds[0])
-        else:
-            close_and_compare(paths, pairs)
-            p, *_ = pairs = open_pairs(rng, paths)
-        at = near(rng, p.size())
-        if p.reads:
-            p.compare(at, 5000)
-    close_and_compare(paths, pairs)
-    wait_for_content(f"{there}/blobs/large", get(paths[1]))

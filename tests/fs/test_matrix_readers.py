@@ -79,7 +79,7 @@ def read_with(tool, path):
 @pytest.fixture(scope="module")
 def here(module_sandbox, shared_node):
     """A mount with a few keys, a backup, a command's response and an API key."""
-    mount = Mount(module_sandbox, shared_node, "here").start()
+    mount = Mount(module_sandbox, shared_node, "here", source=shared_node.socket).start()
     for name, data in [("keys/value", b"value\n"), ("keys/empty", b""),
                        ("keys/large", os.urandom(200000)), ("backups/new", b"nightly\n"),
                        ("ctl/bump", b"n 1\n")]:

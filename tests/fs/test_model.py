@@ -33,7 +33,8 @@ STEPS = int(os.environ.get("TEST_STEPS") or 1000)
 STEPS_PER_PERIOD = 125
 RUNS = 5
 FLAGS = [os.O_RDONLY, os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_RDWR | os.O_CREAT,
-         os.O_RDWR | os.O_APPEND, CREATE, APPEND, os.O_RDWR | os.O_CREAT | os.O_EXCL]
+         os.O_RDWR | os.O_APPEND, os.O_RDWR | os.O_TRUNC, CREATE, APPEND,
+         os.O_RDWR | os.O_CREAT | os.O_EXCL]
 
 
 class Handle:

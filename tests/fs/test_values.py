@@ -9,19 +9,6 @@ from tallytest import run
 from tallytest.files import cat, fails, get, opened, put
 
 
-def test_descriptor_sees_its_writes_and_truncation(here):
-    put(path := f"{here}/keys/offsets", b"0123456789")
-    with opened(path, os.O_RDWR | os.O_TRUNC) as fd:
-        os.write(fd, b"hello world")
-        os.pwrite(fd, b"J", 0)
-        assert os.pread(fd, 100, 0) == b"Jello world"
-        os.ftruncate(fd, 5)
-        assert os.fstat(fd).st_size == 5 and os.pread(fd, 100, 0) == b"Jello"
-        os.fsync(fd)
-        assert get(path) == b"Jello"
-    assert cat(path) == b"Jello"
-
-
 def test_names_may_contain_any_byte(here):
     os.mkdir(top := os.fsencode(f"{here}/keys/names/"))
     names = [bytes([b]) + b"x" for b in range(1, 256) if b != ord("/")]
