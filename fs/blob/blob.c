@@ -35,7 +35,8 @@ enum {
 struct blob_file {
 	struct reader *reader;
 	struct chunk_keepalive_entry retained;
-	uint64_t generation; /* when it was opened */
+	uint64_t generation;     /* when it was opened */
+	_Atomic bool has_locked; /* so it must not get truncated content */
 	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
 
@@ -115,6 +116,8 @@ void blob_set_base(
 	follows_lock = is_replaced &&
 		       new->attr.version == old->attr.version + 1 &&
 		       new->attr.revision > b->locked_revision;
+	/* Beside a writer, readers could not have their old size. */
+	is_replaced &= !handle_find_writer(n);
 	b->base = new;
 	b->generation += has_new_content;
 	handle_each(h, n)
@@ -599,7 +602,6 @@ static int blob_write(
 	inode_end_io(n);
 	if (may_grow)
 		pages_end_write(n, &b->pages, size);
-	siblings_after_write(fs, n);
 	return err;
 }
 
@@ -731,6 +733,8 @@ static void blob_refresh(struct fs *fs, struct caller *c, struct handle *locked)
 {
 	struct blob *b = blob_of(locked->inode);
 
+	if (locked->data)
+		((struct blob_file *)locked->data)->has_locked = true;
 	inode_lock(locked->inode);
 	b->locked_revision = remote_seen_revision(fs->remote);
 	locked->is_outdated = true;
@@ -891,7 +895,7 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	}
 	if (!err && !uses_pending)
 		err = read_base(c, h, offset, len, out);
-	if (!err && h->uses_pages)
+	if (!err && h->uses_pages && !((struct blob_file *)h->data)->has_locked)
 		pages_end_read(c, n, &b->pages, offset, len, out);
 	return err;
 }

@@ -12,9 +12,9 @@
  *
  * Read-only handles use the kernel's page cache, which it drops when the size
  * or mtime changes. They share the committed version too, until another client
- * replaces the blob (core/inode.h); each then keeps the old chunk list as its
- * snapshot, whose chunks chunk_keepalive.h protects. pages.h explains how the
- * page cache follows a change of the size.
+ * replaces the blob (core/inode.h); without a writer, each then keeps the old
+ * chunk list as its snapshot, whose chunks chunk_keepalive.h protects. pages.h
+ * explains how the page cache follows a change of the size.
  */
 #ifndef TALLY_FS_BLOB_BLOB_H
 #define TALLY_FS_BLOB_BLOB_H

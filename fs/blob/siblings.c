@@ -4,25 +4,12 @@
 #include "fs/blob/siblings.h"
 
 #include "fs/core/barrier.h"
-#include "fs/core/kernel_attr.h"
 #include "fs/core/writeback.h"
 
 void siblings_commit(struct fs *fs, struct caller *c, const struct inode *n)
 {
 	if (writeback_sync_siblings(fs, c, n))
 		c->msg.text[0] = '\0';
-}
-
-/* The kernel caches attributes only of the current inode. It must request them
- * before its next read, so that n is committed. */
-void siblings_after_write(struct fs *fs, const struct inode *n)
-{
-	struct inode *current =
-	    n->is_superseded ? inode_by_ino(fs->inodes, n->ino) : NULL;
-
-	if (current)
-		(void)kernel_attr_recall(fs, current);
-	inode_put(fs->inodes, current);
 }
 
 void siblings_after_commit(

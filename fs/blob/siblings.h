@@ -13,8 +13,7 @@
 /* Call this before using n, without an I/O lock. A sibling that cannot be
  * committed reports that through its own descriptors. */
 void siblings_commit(struct fs *fs, struct caller *c, const struct inode *n);
-/* Call these after buffering a write to n, and after storing it at revision. */
-void siblings_after_write(struct fs *fs, const struct inode *n);
+/* Call this after storing n at revision. */
 void siblings_after_commit(
     struct fs *fs, const struct inode *n, uint64_t revision);
 

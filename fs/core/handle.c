@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/core/writeback.h"
 #include "fs/supervisor/supervisor.h"
@@ -216,6 +217,36 @@ int handle_check_close(
 	if (err || !must_report || h->inode->is_obsolete)
 		return err;
 	return handle_check(c, h, false);
+}
+
+bool handle_has_reader(struct inode *n)
+{
+	bool found = false;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		found |= (h->flags & O_ACCMODE) != O_WRONLY;
+	}
+	inode_unlock(n);
+	return found;
+}
+
+const struct handle *handle_find_writer(struct inode *n)
+{
+	handle_each(h, n)
+	{
+		if (handle_is_writable(h))
+			return h;
+	}
+	return NULL;
+}
+
+bool handle_reads_old_generation(const struct handle *h)
+{
+	return h->snapshot && !h->is_outdated && !handle_is_writable(h) &&
+	       attr_generation(&h->snapshot->attr) !=
+		   attr_generation(&h->inode->attr.last);
 }
 
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)

@@ -119,4 +119,11 @@ void handle_set_snapshot(struct handle *h, struct shared_buf *buf);
 int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out);
 
+/* Return true if any handle of n can read. Takes inode.lock. */
+bool handle_has_reader(struct inode *n);
+/* With inode.lock held: return a writable handle of n, or NULL. */
+const struct handle *handle_find_writer(struct inode *n);
+/* With inode.lock held: return true if h keeps content that was replaced. */
+bool handle_reads_old_generation(const struct handle *h);
+
 #endif

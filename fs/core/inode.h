@@ -99,13 +99,13 @@ struct inode_kernel {
 	_Atomic uint64_t revision; /* of that reply; 0 = taken back */
 	_Atomic unsigned recalls;
 	bool is_lent;
-	bool is_changing; /* since it was opened */
+	tally_msec settled_ms; /* no loan until then */
 
 	/* Since the last lock on the file. */
 	_Atomic bool is_outdated; /* by a change that bypassed the kernel */
 	bool has_pages;
 	_Atomic unsigned locked_view;
-	uint64_t ticket; /* of the drop for that lock */
+	_Atomic uint64_t ticket; /* of the drop for that lock */
 };
 
 /* Owned by content_cache.c and protected by its lock. */

@@ -5,8 +5,12 @@
 
 #include <sys/param.h>
 
+#include "fs/supervisor/channel.h"
 #include "fs/supervisor/dropper.h"
 #include "fs/util/invalidation_map.h"
+
+/* Nothing reports when the kernel has applied a reply. */
+enum { SETTLE_MS = 1000 };
 
 static bool is_shown(const struct inode_kernel *k, const struct stat *st)
 {
@@ -30,12 +34,14 @@ int kernel_attr_get(
 	if (err)
 		return err;
 	inode_lock(n);
-	if (n->kind == TALLY_KIND_FILE && n->opens)
-		k->is_changing |= !is_shown(k, &out->st);
-	else
-		k->is_changing = false;
+	if (n->kind != TALLY_KIND_FILE || !n->opens)
+		k->settled_ms = 0;
+	else if (!is_shown(k, &out->st))
+		k->settled_ms = tally_clock_mono_ms() + SETTLE_MS;
+	if (k->settled_ms && tally_clock_mono_ms() < k->settled_ms)
+		out->attr_ms = 0;
 	/* A recall during the call may have been meant for this loan. */
-	if (k->is_changing || k->recalls != recalls)
+	if (k->recalls != recalls)
 		out->attr_ms = 0;
 	k->is_lent |= out->attr_ms != 0;
 	k->size = (uint64_t)out->st.st_size;
@@ -84,6 +90,16 @@ int kernel_attr_recall(struct fs *fs, struct inode *n)
 	return recall(fs, n, 0);
 }
 
+void kernel_attr_after_write(struct fs *fs, const struct inode *n)
+{
+	struct inode *current =
+	    n->is_superseded ? inode_by_ino(fs->inodes, n->ino) : NULL;
+
+	if (current)
+		(void)recall(fs, current, UINT64_MAX);
+	inode_put(fs->inodes, current);
+}
+
 void kernel_attr_expire(struct fs *fs, struct inode *n)
 {
 	struct invalidation_map *map = fs->cache[n->space];
@@ -99,50 +115,87 @@ void kernel_attr_expire(struct fs *fs, struct inode *n)
 	(void)recall(fs, n, changed_at);
 }
 
-/* Return the size of h's file and get its last byte, or else return 0. */
-static uint64_t read_end(
-    struct fs *fs, struct caller *c, struct handle *h, uint8_t *out_byte)
+/* Raising the size stores a last byte in the kernel's pages for a moment. */
+struct file_end {
+	uint64_t size;
+	uint8_t byte;
+	bool has_byte;
+};
+
+static int read_end(
+    struct fs *fs, struct caller *c, struct handle *h, struct file_end *out)
 {
 	struct file_data last = {.buf = tally_buf(REMOTE_ANSWER_MAX)};
 	struct inode_stat s = {0};
 	int err = h->inode->ops->getattr(fs, c, h->inode, &s);
 
-	if (!err && s.st.st_size)
-		err = h->ops->read(
-		    fs, c, h, (uint64_t)s.st.st_size - 1, 1, &last);
+	out->size = (uint64_t)s.st.st_size;
+	/* Do not fetch a whole value for a program that only appends to it. */
+	if (err || !out->size || !handle_has_reader(h->inode))
+		return err;
+	err = h->ops->read(fs, c, h, out->size - 1, 1, &last);
 	if (!last.shared)
 		last.bytes = tally_buf_bytes(&last.buf);
-	if (err || !last.bytes.len)
-		s.st.st_size = 0;
-	else
-		*out_byte = last.bytes.p[0];
+	out->has_byte = !err && last.bytes.len;
+	if (out->has_byte)
+		out->byte = last.bytes.p[0];
 	shared_buf_unref(last.shared);
 	tally_buf_fini(&last.buf);
-	return (uint64_t)s.st.st_size;
+	return err;
+}
+
+/* Return true if no reader of n can see a wrong byte. n->lock is held. */
+static bool may_store(struct inode *n, const struct file_end *end)
+{
+	handle_each(h, n)
+	{
+		if ((h->flags & O_ACCMODE) == O_WRONLY)
+			continue;
+		if (!end->has_byte)
+			return false;
+		/* It may have mapped the pages of that generation. */
+		if (n->is_superseded && handle_reads_old_generation(h) &&
+		    h->snapshot->attr.size >= end->size)
+			return false;
+	}
+	return true;
 }
 
 void kernel_attr_refresh(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
 	struct inode_kernel *k = &n->kernel;
-	uint64_t size = 0, ticket;
-	uint8_t byte = 0;
+	struct file_end end = {0};
+	int err = 0;
 
 	if (atomic_exchange(&k->locked_view, h->view) != h->view)
 		k->is_outdated = true;
 	if (k->is_outdated)
-		size = read_end(fs, c, h, &byte);
-	/* Of several holders, only the first may invalidate, and all must wait.
-	 */
+		err = read_end(fs, c, h, &end);
+	/* Of several holders, only the first invalidates, and all wait. */
 	inode_lock(n);
+	if (err || !may_store(n, &end))
+		end.size = 0;
+	if (k->is_outdated) /* the next reply carries a change */
+		k->mtime = (struct timespec){0};
 	if (k->is_outdated || k->has_pages) {
-		k->ticket = dropper_send(inode_node_id(n, h->view), size, byte);
-		k->is_changing |= k->is_outdated;
-		k->size = MAX(k->size, size);
-		k->is_outdated = k->has_pages = false;
+		k->ticket =
+		    dropper_send(inode_node_id(n, h->view), end.size, end.byte);
+		k->size = MAX(k->size, end.size);
+		k->is_outdated = err != 0;
+		k->has_pages = false;
 	}
-	ticket = k->ticket;
 	inode_unlock(n);
+	kernel_attr_wait(n);
+}
+
+void kernel_attr_wait(struct inode *n)
+{
+	const uint64_t ticket = n->kernel.ticket;
+
+	if (!ticket)
+		return;
+	channel_pass_turn();
 	dropper_wait(ticket);
 }
 

@@ -12,9 +12,11 @@
  *
  * 1. An inode is invalidated only to take back what a reply has given: a
  *    *loan*, which is the right to cache, or a size that is known to be old.
- * 2. A file that changes while it is open is not lent until its last close.
- *    So nothing can cancel the reply that carries its new size.
+ * 2. A file that changes while it is open is not lent for a while, so nothing
+ *    can cancel the reply that carries its new size.
  * 3. A barrier (barrier.h) ends the loans of all open files.
+ * 4. While a file has a writer, every reply has its present size, even for a
+ *    reader of an earlier generation (kv/entry.c).
  *
  * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
  * copy without a request. For them, a lock raises the size of its own file.
@@ -38,6 +40,8 @@ void kernel_attr_set_paged(struct inode *n);
 /* End n's loan, if it has one. Does not block. Returns 0 or -errno, which is
  * -ENOENT if the kernel does not know n yet. */
 int kernel_attr_recall(struct fs *fs, struct inode *n);
+/* After a write to a superseded inode, do that for the current one. */
+void kernel_attr_after_write(struct fs *fs, const struct inode *n);
 /* The same for an open file at a barrier. */
 void kernel_attr_expire(struct fs *fs, struct inode *n);
 
@@ -45,6 +49,8 @@ void kernel_attr_expire(struct fs *fs, struct inode *n);
  * Blocks on the daemon and the dropper. If the file cannot be read, the size
  * remains until the kernel requests it. */
 void kernel_attr_refresh(struct fs *fs, struct caller *c, struct handle *h);
+/* Wait for that, before a new handle of n is given to the kernel. */
+void kernel_attr_wait(struct inode *n);
 /* Raise the size of h's view to that of the content that h is being opened
  * with, which may be newer than the lookup. Can block on the dropper. */
 void kernel_attr_cover(struct handle *h, struct tally_bytes content);

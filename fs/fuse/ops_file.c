@@ -86,6 +86,7 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 static void describe(
     struct ops_call *o, struct handle *h, struct fuse_file_info *fi)
 {
+	kernel_attr_wait(h->inode);
 	fi->fh = supervisor_number(h);
 	fi->direct_io = !h->uses_pages;
 	fi->keep_cache = h->uses_pages && h->keeps_pages;
@@ -406,6 +407,7 @@ int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
 	o->c.opener = h->uid;
 	err = do_write(o, h, w);
 	handle_record_result(h, w, err);
+	kernel_attr_after_write(o->fs, h->inode);
 	return err;
 }
 

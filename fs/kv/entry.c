@@ -147,26 +147,21 @@ void entry_revalidate(struct fs *fs, struct caller *c, struct inode *n)
 	c->has_attr = true;
 }
 
-/* n->lock is held. */
-static bool reads_old_generation(const struct handle *h)
-{
-	return h->snapshot && !h->is_outdated && !handle_is_writable(h) &&
-	       attr_generation(&h->snapshot->attr) !=
-		   attr_generation(&h->inode->attr.last);
-}
-
-/* Return the handle that c's GETATTR is about, or NULL. fstat(2) names none, so
- * prefer a writer, which may write at that size, and then the newest reader. */
+/* Return the handle that c's GETATTR is about, or NULL. The kernel has one size
+ * for all, so a writer comes first, since it may write there. fstat(2) names no
+ * handle, and gets the newest reader. */
 static const struct handle *choose_handle(
     const struct caller *c, struct inode *n)
 {
-	const struct handle *best = NULL;
+	const struct handle *best = handle_find_writer(n);
 
+	if (best)
+		return best;
 	if (c->handle)
 		return c->handle;
 	handle_each(h, n)
 	{
-		if (!reads_old_generation(h))
+		if (!handle_reads_old_generation(h))
 			return h;
 		if (!best ||
 		    h->snapshot->attr.revision > best->snapshot->attr.revision)
@@ -185,7 +180,7 @@ bool entry_get_kept(
 		return false;
 	inode_lock(n);
 	h = choose_handle(c, n);
-	is_kept = !h || reads_old_generation(h);
+	is_kept = !h || handle_reads_old_generation(h);
 	if (is_kept) {
 		n->kernel.is_outdated = true;
 		attr->size = h ? h->snapshot->attr.size : n->attr.kept_size;

@@ -261,6 +261,10 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 
 	inode_lock(h->inode);
 	is_truncated = handle_is_writable(h) && has_truncation(h->inode);
+	/* A short read of an old generation would lower the writer's size. */
+	if (c->fills_pages && h->inode->is_superseded &&
+	    handle_find_writer(h->inode))
+		h->is_outdated = true;
 	fills_old_pages = c->fills_pages && shares_old_pages(h);
 	inode_unlock(h->inode);
 	if (is_truncated)
@@ -340,19 +344,6 @@ static struct shared_buf *patch(const struct shared_buf *old,
 	if (new)
 		new->attr = *attr;
 	return new;
-}
-
-static bool has_reader(struct inode *n)
-{
-	bool found = false;
-
-	inode_lock(n);
-	handle_each(h, n)
-	{
-		found |= (h->flags & O_ACCMODE) != O_WRONLY;
-	}
-	inode_unlock(n);
-	return found;
 }
 
 /* Return true if a writer shares h's view, and needs the present size. n->lock
@@ -488,7 +479,7 @@ static int send_change(struct fs *fs, struct caller *c, struct inode *n,
 static int adopt(
     struct fs *fs, struct caller *c, struct inode *n, struct remote_at *at)
 {
-	unsigned wanted = S_IWOTH | (has_reader(n) ? S_IROTH : 0);
+	unsigned wanted = S_IWOTH | (handle_has_reader(n) ? S_IROTH : 0);
 	struct tally_attr mine, theirs;
 	struct stat st;
 	int err;
@@ -574,7 +565,7 @@ static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
 
 static bool is_worth_copying(struct inode *n, const struct tally_attr *attr)
 {
-	return attr->size <= ENTRY_COPY_MAX || has_reader(n);
+	return attr->size <= ENTRY_COPY_MAX || handle_has_reader(n);
 }
 
 /* Return true if applying ch to old, which may be NULL, gives the version that
@@ -804,7 +795,8 @@ static void value_retain(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct shared_buf *current;
 
-	if (n->is_pending || !has_reader(n) || value_get(fs, c, n, &current))
+	if (n->is_pending || !handle_has_reader(n) ||
+	    value_get(fs, c, n, &current))
 		return;
 	/* A reader in the middle of an older generation still finishes that. */
 	inode_lock(n);

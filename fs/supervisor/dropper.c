@@ -83,9 +83,11 @@ static void dropper_drop(const struct drop *d)
 	    (uint8_t)d->last_byte};
 
 	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
-	if (d->size)
-		dropper_write(
-		    0, FUSE_NOTIFY_STORE, &last, sizeof(last.where) + 1);
+	if (!d->size)
+		return;
+	dropper_write(0, FUSE_NOTIFY_STORE, &last, sizeof(last.where) + 1);
+	/* That has left a page, which would split the next readahead in two. */
+	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
 }
 
 /* If the process outlives all workers, a drop is waiting for a request. */

@@ -6,8 +6,14 @@ import os
 import uuid
 
 import pytest
+from drawn import send
 
-from tallytest.files import APPEND, fork, is_running, opened, put
+from tallytest.files import APPEND, assert_same, fork, get, is_running, opened, put
+
+
+def repeat(call, *arguments):
+    while True:
+        call(*arguments)
 
 
 @pytest.fixture
@@ -40,10 +46,6 @@ def test_a_file_has_shrunk_and_grown_since_its_pages_were_read(here, there, name
 @pytest.mark.parametrize("flags", [os.O_RDONLY, os.O_RDWR])
 @pytest.mark.parametrize("suffix", ["", ".lock"])
 def test_other_processes_do_not_disturb_the_holder(here, there, name, flags, suffix):
-    def repeat(call, *arguments):
-        while True:
-            call(*arguments)
-
     others = [fork(repeat, os.fsync, os.open(here, os.O_RDONLY)),  # a barrier, like any lock
               fork(repeat, os.stat, f"{here}/{name}")]
     fd, lock = os.open(f"{here}/{name}", flags), os.open(f"{here}/{name}{suffix}", flags | os.O_CREAT)
@@ -53,3 +55,36 @@ def test_other_processes_do_not_disturb_the_holder(here, there, name, flags, suf
         assert os.lseek(fd, 0, os.SEEK_END) == size
         fcntl.flock(lock, fcntl.LOCK_UN)
     assert all(map(is_running, others))
+
+
+@pytest.mark.parametrize("call", [lambda fd: os.pread(fd, 9, 0), lambda fd: send(fd, 9999, 0),
+                                  lambda fd: os.lseek(fd, 0, os.SEEK_END)],
+                         ids=["read", "sendfile", "seek"])
+def test_a_reader_from_before_a_replacement_does_not_disturb_the_holder(here, there, name, call):
+    reader = fork(repeat, call, os.open(f"{here}/{name}", os.O_RDONLY))
+    fd = os.open(f"{here}/{name}", os.O_RDWR)
+    put(f"{there}/{name}", os.urandom(2000))
+    for size in range(2000, 2040):
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        assert os.lseek(fd, 0, os.SEEK_END) == size
+        os.write(fd, b".")
+        fcntl.flock(fd, fcntl.LOCK_UN)
+    assert is_running(reader)
+
+
+def test_sendfile_ends_where_a_locked_file_was_cut(here, there, name):
+    for _ in range(10):
+        put(f"{here}/{name}", os.urandom(20000))
+        with opened(f"{here}/{name}", os.O_RDONLY) as fd:
+            os.truncate(f"{there}/{name}", 5000)
+            fcntl.flock(fd, fcntl.LOCK_SH)
+            assert_same(send(fd, 1 << 20, 0), get(f"{there}/{name}"))
+
+
+def test_fstat_gives_the_kernel_what_an_earlier_descriptor_has_written(here, there, name):
+    earlier = os.open(f"{here}/{name}", APPEND)
+    put(f"{there}/{name}", b"new")
+    fcntl.flock(earlier, fcntl.LOCK_EX)
+    later = os.open(f"{here}/{name}", os.O_RDWR)
+    os.write(earlier, b"er")
+    assert send(later, os.fstat(later).st_size, 0) == b"newer"
