@@ -830,6 +830,10 @@ struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
 		    n->is_detached || n != find_name(t, w->parent, w->name);
 		w->is_extra = w->is_linked && w->is_new && !n->is_detached &&
 			      n->indexed[INODE_BY_NAME];
+		/* The call will be refused for that directory, and must not
+		 * need a second refusal for the file's other name. */
+		if (w->is_extra && is_misnamed(w->parent))
+			w->is_extra = false;
 		if (w->is_extra) {
 			enter_extra(t, n, w);
 		} else {

@@ -9,7 +9,7 @@ import pytest
 
 from tallytest import run
 from tallytest.files import APPEND, CREATE, fails, get, opened, outcome, put
-from tallytest.mount import start_remote
+from tallytest.mount import Mount, start_remote
 
 
 @pytest.fixture
@@ -113,3 +113,17 @@ def test_the_rights_at_the_old_path_do_not_matter(sandbox, remote_cluster, succe
     run("sh", "-ec", "mv $0 $0.moved; $0 $0", successor, cwd=f"{root}/keys")
     os.mkdir("new")
     assert os.listdir() == ["new"]
+
+
+def test_both_the_directory_and_the_other_name_of_a_link_move(sandbox, here, top, move):
+    """Each costs a mount without a feed one refusal, and the kernel repeats a call only once."""
+    put(f"{top}/first", b"old")
+    os.link(f"{top}/first", "second")
+    uncached = top.replace(str(here), str(Mount(sandbox, here.node, "none", "cache=none").start()))
+    os.chdir(f"{uncached}/a/b")
+    os.stat(f"{uncached}/first")
+    move("first", "third")
+    move("a/b", "b")
+    assert not os.path.exists(f"{uncached}/a/b")
+    os.truncate("second", 1)
+    assert get(f"{uncached}/third") == b"o"
