@@ -35,8 +35,7 @@ enum {
 struct blob_file {
 	struct reader *reader;
 	struct chunk_keepalive_entry retained;
-	uint64_t generation;     /* when it was opened */
-	_Atomic bool has_locked; /* so it must not get truncated content */
+	uint64_t generation; /* when it was opened */
 	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
 
@@ -582,7 +581,7 @@ static int blob_write(
 	bool may_grow;
 	int err;
 
-	siblings_commit(fs, c, n);
+	siblings_before_change(fs, c, n);
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
@@ -733,8 +732,6 @@ static void blob_refresh(struct fs *fs, struct caller *c, struct handle *locked)
 {
 	struct blob *b = blob_of(locked->inode);
 
-	if (locked->data)
-		((struct blob_file *)locked->data)->has_locked = true;
 	inode_lock(locked->inode);
 	b->locked_revision = remote_seen_revision(fs->remote);
 	locked->is_outdated = true;
@@ -745,17 +742,15 @@ static void blob_refresh(struct fs *fs, struct caller *c, struct handle *locked)
 	entry_revalidate(fs, c, locked->inode);
 }
 
-static int show_growth(struct fs *fs, struct caller *c, struct inode *n)
+static int show_growth(struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
-	struct blob_list list;
 	int err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 
 	if (err)
 		return err;
-	list = chunk_list_of(b->base);
 	if (!b->is_dirty && !n->is_superseded)
-		pages_grow(fs, c, n, &b->pages, &list);
+		pages_grow(n, &b->pages, chunk_list_of(b->base).size);
 	inode_end_io(n);
 	return 0;
 }
@@ -784,7 +779,7 @@ static int blob_getattr(
 	int err;
 
 	if (!entry_get_kept(c, n, &attr))
-		siblings_commit(fs, c, n);
+		siblings_before_read(fs, c, n);
 	err = entry_get_attr(fs, c, n, &attr);
 	if (err)
 		return err;
@@ -807,7 +802,7 @@ static int blob_getattr(
 	}
 	inode_unlock(n);
 	if (!is_safe) {
-		err = show_growth(fs, c, n);
+		err = show_growth(c, n);
 		if (err)
 			return err;
 	}
@@ -830,7 +825,7 @@ static int blob_getattr(
 static int blob_setattr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setattr *s)
 {
-	siblings_commit(fs, c, n);
+	siblings_before_change(fs, c, n);
 	return entry_setattr(fs, c, n, s);
 }
 
@@ -895,7 +890,8 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	}
 	if (!err && !uses_pending)
 		err = read_base(c, h, offset, len, out);
-	if (!err && h->uses_pages && !((struct blob_file *)h->data)->has_locked)
+	/* After a lock, it must not get content that was truncated. */
+	if (!err && h->uses_pages && !h->has_locked)
 		pages_end_read(c, n, &b->pages, offset, len, out);
 	return err;
 }
@@ -906,7 +902,7 @@ static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 	int err;
 
 	if (!h->uses_pages) /* otherwise a GETATTR has preceded it */
-		siblings_commit(fs, c, h->inode);
+		siblings_before_read(fs, c, h->inode);
 	err = read_once(fs, c, h, offset, len, out);
 	if (err != TALLY_EACCES)
 		return err;

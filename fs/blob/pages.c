@@ -5,7 +5,6 @@
 
 #include <sys/param.h>
 
-#include "fs/blob/reader.h"
 #include "fs/core/handle.h"
 #include "fs/supervisor/dropper.h"
 
@@ -53,7 +52,7 @@ void pages_drop(struct inode *n, struct pages *p)
 {
 	inode_lock(n);
 	if (p->were_read && has_reader(n)) {
-		p->ticket = dropper_send(n->id, 0, 0);
+		p->ticket = dropper_send(n->id, 0);
 		p->were_read = false;
 	}
 	inode_unlock(n);
@@ -82,7 +81,7 @@ void pages_end_write(struct inode *n, struct pages *p, uint64_t size)
 {
 	inode_lock(n);
 	if (!pages_admit(n, p, size)) {
-		p->ticket = dropper_send(n->id, 0, 0);
+		p->ticket = dropper_send(n->id, 0);
 		p->were_read = false;
 		p->safe_size = size;
 	}
@@ -98,28 +97,14 @@ uint64_t pages_limit(const struct pages *p, uint64_t size)
 	return p->is_growing ? MIN(size, p->grows_from) : size;
 }
 
-void pages_grow(struct fs *fs, struct caller *c, struct inode *n,
-    struct pages *p, const struct blob_list *list)
+void pages_grow(struct inode *n, struct pages *p, uint64_t size)
 {
-	struct file_data last = {0};
-	struct reader *r;
-	bool is_safe;
-
 	inode_lock(n);
-	is_safe = p->is_growing || pages_admit(n, p, list->size);
-	inode_unlock(n);
-	if (is_safe)
-		return;
-	r = reader_new(fs->remote);
-	/* If this fails, so does a READ of the new bytes. */
-	if (!reader_read(r, c, list, list->size - 1, 1, &last)) {
-		inode_lock(n);
-		p->ticket = dropper_send(n->id, list->size, last.bytes.p[0]);
-		p->safe_size = list->size;
-		inode_unlock(n);
+	if (!p->is_growing && !pages_admit(n, p, size)) {
+		p->ticket = dropper_send(n->id, size);
+		p->safe_size = size;
 	}
-	shared_buf_unref(last.shared);
-	reader_free(r);
+	inode_unlock(n);
 }
 
 void pages_begin_read(struct inode *n, struct pages *p)

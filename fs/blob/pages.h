@@ -47,9 +47,8 @@ bool pages_admit(struct inode *n, struct pages *p, uint64_t size);
 /* Record that the content shrinks to size; take over its old state, or NULL. */
 void pages_shrink(
     struct inode *n, struct pages *p, struct pending *old, uint64_t size);
-/* Begin to give the kernel the size of the committed version in list. */
-void pages_grow(struct fs *fs, struct caller *c, struct inode *n,
-    struct pages *p, const struct blob_list *list);
+/* Begin to give the kernel the size of the committed version. */
+void pages_grow(struct inode *n, struct pages *p, uint64_t size);
 /* Begin to drop the pages after a change that the kernel cannot detect. */
 void pages_drop(struct inode *n, struct pages *p);
 /* Record that a write is about to change content of this size. */

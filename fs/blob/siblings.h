@@ -10,9 +10,12 @@
 
 #include "fs/core/inode.h"
 
-/* Call this before using n, without an I/O lock. A sibling that cannot be
+/* Call these before using n, without an I/O lock. A sibling that cannot be
  * committed reports that through its own descriptors. */
-void siblings_commit(struct fs *fs, struct caller *c, const struct inode *n);
+void siblings_before_read(
+    struct fs *fs, struct caller *c, const struct inode *n);
+void siblings_before_change(
+    struct fs *fs, struct caller *c, const struct inode *n);
 /* Call this after storing n at revision. */
 void siblings_after_commit(
     struct fs *fs, const struct inode *n, uint64_t revision);

@@ -149,12 +149,14 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 	bool is_outdated = false, has_moved_on = false;
 
 	inode_lock(n);
+	if (is_own)
+		n->kernel.own_revision = attr->revision;
 	if (seen->revision >= a->seen.revision) {
 		if (a->last.revision != attr->revision) {
 			is_outdated =
 			    a->lent_revision && (!is_own || n->last_view);
 			if (bypasses_kernel(n, attr, is_own))
-				n->kernel.is_outdated = true;
+				n->kernel.outdated_views = UINT64_MAX;
 		}
 		has_moved_on = track_generation(fs, n, attr);
 		a->last = *attr;

@@ -111,18 +111,36 @@ void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision)
 	(void)pthread_mutex_unlock(&b->lock);
 }
 
-bool barrier_has_sibling(struct barrier *b, const struct inode *n)
+struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid)
 {
-	bool is_found = false;
+	struct barrier *b = fs->barrier;
+	struct barrier_file *files;
+	size_t count = 0;
 
 	(void)pthread_mutex_lock(&b->lock);
 	list_each(p, &b->files)
 	{
-		is_found |= inode_is_sibling(
-		    n, list_of(p, struct handle, barrier_link)->inode);
+		count++;
+	}
+	files = tally_alloc((count + 1) * sizeof(*files));
+	count = 0;
+	list_each(p, &b->files)
+	{
+		const struct handle *h =
+		    list_of(p, struct handle, barrier_link);
+		bool keeps_old;
+
+		if (h->uid != uid && h->uid != 0)
+			continue;
+		inode_lock(h->inode);
+		keeps_old = handle_reads_old_generation(h);
+		inode_unlock(h->inode);
+		if (!keeps_old)
+			files[count++] = (struct barrier_file){
+			    inode_ref(fs->inodes, h->inode), h->view};
 	}
 	(void)pthread_mutex_unlock(&b->lock);
-	return is_found;
+	return files;
 }
 
 int barrier_sync(struct fs *fs, struct caller *c)

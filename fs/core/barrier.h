@@ -28,8 +28,17 @@ void barrier_free(struct barrier *b);
 /* Register a handle that has been opened, or is being freed. */
 void barrier_add(struct barrier *b, struct handle *h);
 void barrier_remove(struct barrier *b, struct handle *h);
-/* Return true if a sibling of n (inode.h) has a registered handle. */
-bool barrier_has_sibling(struct barrier *b, const struct inode *n);
+
+/* A view of an open file. */
+struct barrier_file {
+	struct inode *inode; /* referenced; NULL ends the array */
+	unsigned view;
+};
+
+/* Return the files that a lock of this user may protect: those that it or root
+ * has opened, unless the descriptor keeps replaced content. The caller releases
+ * each inode, and frees the array. */
+struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid);
 
 /* Record that RELEASE has arrived for h, before the next request is read. */
 void barrier_begin_close(struct barrier *b, struct handle *h);

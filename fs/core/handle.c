@@ -249,6 +249,21 @@ bool handle_reads_old_generation(const struct handle *h)
 		   attr_generation(&h->inode->attr.last);
 }
 
+bool handle_is_displaced(const struct handle *h)
+{
+	/* A writer gives every handle the present size. */
+	if (!handle_reads_old_generation(h) || handle_find_writer(h->inode))
+		return false;
+	handle_each(other, h->inode)
+	{
+		if (!other->has_locked || other->view != h->view)
+			continue;
+		if (!handle_reads_old_generation(other))
+			return true;
+	}
+	return false;
+}
+
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
 {
 	struct shared_buf *old = h->snapshot;

@@ -42,6 +42,7 @@ struct handle {
 	/* Set before the kernel learns the handle, and read by each request for
 	 * it, which orders the members above for the other threads. */
 	atomic_bool is_published;
+	atomic_bool has_locked; /* or synced, at any time */
 	/* The lock session that covered a buffered, unterminated line, or 0. */
 	_Atomic uint64_t line_session;
 	_Atomic uint64_t line_job; /* likewise, that of a job */
@@ -125,5 +126,8 @@ bool handle_has_reader(struct inode *n);
 const struct handle *handle_find_writer(struct inode *n);
 /* With inode.lock held: return true if h keeps content that was replaced. */
 bool handle_reads_old_generation(const struct handle *h);
+/* With inode.lock held: return true if h does, but the kernel's one size and
+ * page cache are needed by a reader that has locked the present generation. */
+bool handle_is_displaced(const struct handle *h);
 
 #endif

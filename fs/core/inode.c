@@ -73,14 +73,15 @@ const char *inode_space_name(enum inode_space space)
 
 /* --- searches */
 
-/* By inode number, this passes over superseded inodes. */
+/* By inode number, this passes over superseded and retired inodes. */
 static struct inode *find(
     struct inode_table *t, enum inode_index by, uint64_t number)
 {
 	struct inode *n = inode_hash_chain(&t->hash, by, number);
 
-	while (n && (inode_hash_key(n, by) != number ||
-			(by == INODE_BY_INO && n->is_superseded)))
+	while (n &&
+	       (inode_hash_key(n, by) != number ||
+		   (by == INODE_BY_INO && (n->is_superseded || n->is_retired))))
 		n = n->next[by];
 	return n;
 }
@@ -352,31 +353,27 @@ void inode_each(
 	free(all);
 }
 
-void inode_each_twin(struct inode_table *t, const struct inode *dir,
+void inode_each_other(struct inode_table *t, const struct inode *self,
     void (*visit)(struct inode *n, void *arg), void *arg)
 {
-	const uint64_t ino = dir->ino;
-	struct inode **twins = NULL, *n;
+	struct inode **others = NULL, *n;
 	size_t count = 0;
 
 	table_lock(t);
-	for (n = next_twin(t, ino, NULL); n; n = next_twin(t, ino, n))
-		count += n != dir;
-	if (count)
-		twins = tally_alloc(count * sizeof(*twins));
-	for (size_t i = 0; i < count;) {
-		n = next_twin(t, ino, n);
-		if (n == dir)
+	n = inode_hash_chain(&t->hash, INODE_BY_INO, self->ino);
+	for (; n; n = n->next[INODE_BY_INO]) {
+		if (n == self || n->ino != self->ino || n->kind != self->kind)
 			continue;
+		others = tally_realloc(others, (count + 1) * sizeof(*others));
+		others[count++] = n;
 		n->refs++;
-		twins[i++] = n;
 	}
 	table_unlock(t);
 	for (size_t i = 0; i < count; i++) {
-		visit(twins[i], arg);
-		inode_put(t, twins[i]);
+		visit(others[i], arg);
+		inode_put(t, others[i]);
 	}
-	free(twins);
+	free(others);
 }
 
 struct inode *inode_get(struct inode_table *t, uint64_t id)
@@ -598,11 +595,11 @@ static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 {
 	inode_hash_remove(&t->hash, n, INODE_BY_INO);
 	n->ino = ino;
-	if (inode_is_addressable(ino) &&
-	    (n->kind == TALLY_KIND_DIR || n->is_superseded ||
-		!find(t, INODE_BY_INO, ino)))
+	n->is_retired = n->kind != TALLY_KIND_DIR && !n->is_superseded &&
+			find(t, INODE_BY_INO, ino);
+	if (inode_is_addressable(ino))
 		inode_hash_add(&t->hash, n, INODE_BY_INO);
-	else if (inode_is_addressable(ino))
+	if (n->is_retired)
 		detach(n);
 	if (n->record)
 		n->record->ino = ino;
@@ -855,7 +852,7 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 	if (other && other != n && n->kind != TALLY_KIND_DIR &&
 	    !n->is_superseded) { /* from a lookup during the rename */
 		detach(other);
-		inode_hash_remove(&t->hash, other, INODE_BY_INO);
+		other->is_retired = true;
 	}
 	renumber(t, n, n->ino);
 	if (n->name_revision <= revision) {
@@ -898,7 +895,7 @@ void inode_retire(struct inode_table *t, struct inode *n)
 {
 	table_lock(t);
 	displace(t, n);
-	inode_hash_remove(&t->hash, n, INODE_BY_INO);
+	n->is_retired = true;
 	table_unlock(t);
 }
 

@@ -101,10 +101,13 @@ struct inode_kernel {
 	bool is_lent;
 	tally_msec settled_ms; /* no loan until then */
 
-	/* Since the last lock on the file. */
-	_Atomic bool is_outdated; /* by a change that bypassed the kernel */
+	_Atomic uint64_t
+	    own_revision; /* of the last change through the inode */
+
+	/* Since the last refresh after a lock. */
+	_Atomic uint64_t
+	    outdated_views; /* bits; by a change that they missed */
 	bool has_pages;
-	_Atomic unsigned locked_view;
 	_Atomic uint64_t ticket; /* of the drop for that lock */
 };
 
@@ -177,6 +180,7 @@ struct inode {
 	struct inode *parent; /* NULL for the root */
 	char *name;
 	bool is_detached;
+	bool is_retired;       /* lookups of its file get another inode */
 	uint64_t correction;   /* the latest; see inode_corrections() */
 	bool has_locked_names; /* see inode_lock_names() */
 	/* The table's slot for the extra name last looked up, or NULL. */
@@ -248,13 +252,6 @@ static inline bool inode_is_stale(const struct inode *n)
 	return n->is_removed || n->is_superseded;
 }
 
-/* Return true if a and b are inodes for different generations of one file. */
-static inline bool inode_is_sibling(
-    const struct inode *a, const struct inode *b)
-{
-	return a != b && a->ino == b->ino;
-}
-
 /* Return st_ino, which does not change when a directory becomes explicit. */
 uint64_t inode_st_ino(const struct inode *n);
 
@@ -296,8 +293,9 @@ size_t inode_count(struct inode_table *t);
 /* Call visit for every inode, without holding the table's lock. */
 void inode_each(struct inode_table *t,
     void (*visit)(struct inode *n, void *arg), void *arg);
-/* The same for the other inodes of a directory. A file has none. */
-void inode_each_twin(struct inode_table *t, const struct inode *dir,
+/* The same for a directory's twins, or a file's siblings, which are the inodes
+ * of its other generations. */
+void inode_each_other(struct inode_table *t, const struct inode *self,
     void (*visit)(struct inode *n, void *arg), void *arg);
 
 /* Find an inode by node ID, inode number or name. These return NULL if there

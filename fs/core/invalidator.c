@@ -182,7 +182,8 @@ static bool apply_move(struct invalidator *f, const struct tally_event *e,
 
 		is_dir = n->kind == TALLY_KIND_DIR;
 		apply(n, f);
-		inode_each_twin(t, n, apply, f);
+		if (is_dir)
+			inode_each_other(t, n, apply, f);
 	}
 	inode_put(t, n);
 	return is_dir;

@@ -5,12 +5,14 @@
 
 #include <sys/param.h>
 
+#include "fs/core/attr_cache.h"
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/dropper.h"
 #include "fs/util/invalidation_map.h"
 
 /* Nothing reports when the kernel has applied a reply. */
 enum { SETTLE_MS = 1000 };
+enum { REFRESH_ATTEMPTS = 3 /* while the file keeps changing */ };
 
 static bool is_shown(const struct inode_kernel *k, const struct stat *st)
 {
@@ -90,14 +92,14 @@ int kernel_attr_recall(struct fs *fs, struct inode *n)
 	return recall(fs, n, 0);
 }
 
+static void recall_sibling(struct inode *n, void *fs)
+{
+	(void)recall(fs, n, UINT64_MAX);
+}
+
 void kernel_attr_after_write(struct fs *fs, const struct inode *n)
 {
-	struct inode *current =
-	    n->is_superseded ? inode_by_ino(fs->inodes, n->ino) : NULL;
-
-	if (current)
-		(void)recall(fs, current, UINT64_MAX);
-	inode_put(fs->inodes, current);
+	inode_each_other(fs->inodes, n, recall_sibling, fs);
 }
 
 void kernel_attr_expire(struct fs *fs, struct inode *n)
@@ -115,77 +117,97 @@ void kernel_attr_expire(struct fs *fs, struct inode *n)
 	(void)recall(fs, n, changed_at);
 }
 
-/* Raising the size stores a last byte in the kernel's pages for a moment. */
-struct file_end {
-	uint64_t size;
-	uint8_t byte;
-	bool has_byte;
-};
-
-static int read_end(
-    struct fs *fs, struct caller *c, struct handle *h, struct file_end *out)
+static bool is_outdated(const struct inode *n, unsigned view)
 {
-	struct file_data last = {.buf = tally_buf(REMOTE_ANSWER_MAX)};
-	struct inode_stat s = {0};
-	int err = h->inode->ops->getattr(fs, c, h->inode, &s);
-
-	out->size = (uint64_t)s.st.st_size;
-	/* Do not fetch a whole value for a program that only appends to it. */
-	if (err || !out->size || !handle_has_reader(h->inode))
-		return err;
-	err = h->ops->read(fs, c, h, out->size - 1, 1, &last);
-	if (!last.shared)
-		last.bytes = tally_buf_bytes(&last.buf);
-	out->has_byte = !err && last.bytes.len;
-	if (out->has_byte)
-		out->byte = last.bytes.p[0];
-	shared_buf_unref(last.shared);
-	tally_buf_fini(&last.buf);
-	return err;
+	return n->kernel.outdated_views >> view & 1;
 }
 
-/* Return true if no reader of n can see a wrong byte. n->lock is held. */
-static bool may_store(struct inode *n, const struct file_end *end)
+/* Drop a view's pages, and raise its size unless s is NULL. n->lock is held. */
+static void send_drop(struct inode *n, unsigned view, const struct stat *s)
+{
+	struct inode_kernel *k = &n->kernel;
+	const uint64_t size = s ? (uint64_t)s->st_size : 0;
+
+	if (is_outdated(n, view)) /* the next reply carries a change */
+		k->mtime = (struct timespec){0};
+	k->ticket = dropper_send(inode_node_id(n, view), size);
+	k->size = MAX(k->size, size);
+	if (s)
+		k->outdated_views &= ~(UINT64_C(1) << view);
+}
+
+void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct inode_stat s = {0};
+	const bool has_size =
+	    is_outdated(n, c->view) && !n->ops->getattr(fs, c, n, &s);
+
+	/* Of several holders, only the first invalidates, and all wait. */
+	inode_lock(n);
+	if (is_outdated(n, c->view) || n->kernel.has_pages)
+		send_drop(n, c->view, has_size ? &s.st : NULL);
+	n->kernel.has_pages = false;
+	inode_unlock(n);
+	kernel_attr_wait(n);
+}
+
+struct version_query {
+	const struct caller *c;
+	uint64_t revision;
+	bool is_foreign;
+};
+
+static void check_author(struct inode *n, void *arg)
+{
+	struct version_query *q = arg;
+
+	/* A change can be seen before its own response has arrived. */
+	if (q->is_foreign && n->kernel.own_revision < q->revision) {
+		q->is_foreign = !inode_begin_io(q->c, n);
+		if (q->is_foreign)
+			inode_end_io(n);
+	}
+	q->is_foreign &= n->kernel.own_revision < q->revision;
+}
+
+/* Return true if the version of n's file at revision is another client's. */
+static bool is_foreign(
+    struct fs *fs, const struct caller *c, struct inode *n, uint64_t revision)
+{
+	struct version_query q = {c, revision, true};
+
+	check_author(n, &q);
+	inode_each_other(fs->inodes, n, check_author, &q);
+	return q.is_foreign;
+}
+
+/* Return true if a view shows the present generation. n->lock is held. */
+static bool shows_present(struct inode *n, unsigned view)
 {
 	handle_each(h, n)
 	{
-		if ((h->flags & O_ACCMODE) == O_WRONLY)
-			continue;
-		if (!end->has_byte)
-			return false;
-		/* It may have mapped the pages of that generation. */
-		if (n->is_superseded && handle_reads_old_generation(h) &&
-		    h->snapshot->attr.size >= end->size)
-			return false;
+		if (h->view == view && !handle_reads_old_generation(h))
+			return true;
 	}
-	return true;
+	return false;
 }
 
-void kernel_attr_refresh(struct fs *fs, struct caller *c, struct handle *h)
+void kernel_attr_refresh_other(struct fs *fs, struct caller *c, struct inode *n)
 {
-	struct inode *n = h->inode;
-	struct inode_kernel *k = &n->kernel;
-	struct file_end end = {0};
-	int err = 0;
+	for (int i = 0; i < REFRESH_ATTEMPTS && is_outdated(n, c->view); i++) {
+		struct inode_stat s = {0};
+		struct tally_attr attr;
 
-	if (atomic_exchange(&k->locked_view, h->view) != h->view)
-		k->is_outdated = true;
-	if (k->is_outdated)
-		err = read_end(fs, c, h, &end);
-	/* Of several holders, only the first invalidates, and all wait. */
-	inode_lock(n);
-	if (err || !may_store(n, &end))
-		end.size = 0;
-	if (k->is_outdated) /* the next reply carries a change */
-		k->mtime = (struct timespec){0};
-	if (k->is_outdated || k->has_pages) {
-		k->ticket =
-		    dropper_send(inode_node_id(n, h->view), end.size, end.byte);
-		k->size = MAX(k->size, end.size);
-		k->is_outdated = err != 0;
-		k->has_pages = false;
+		attr_cache_last(n, &attr);
+		if (!is_foreign(fs, c, n, attr.revision) ||
+		    n->ops->getattr(fs, c, n, &s))
+			break;
+		inode_lock(n);
+		if (n->attr.last.revision == attr.revision &&
+		    is_outdated(n, c->view) && shows_present(n, c->view))
+			send_drop(n, c->view, &s.st);
+		inode_unlock(n);
 	}
-	inode_unlock(n);
 	kernel_attr_wait(n);
 }
 
@@ -199,15 +221,14 @@ void kernel_attr_wait(struct inode *n)
 	dropper_wait(ticket);
 }
 
-void kernel_attr_cover(struct handle *h, struct tally_bytes content)
+void kernel_attr_cover(struct handle *h, uint64_t size)
 {
 	struct inode *n = h->inode;
 	bool is_covered;
 
 	inode_lock(n);
-	is_covered = n->kernel.view == h->view && n->kernel.size >= content.len;
+	is_covered = n->kernel.view == h->view && n->kernel.size >= size;
 	inode_unlock(n);
-	if (content.len && !is_covered)
-		dropper_wait(dropper_send(inode_node_id(n, h->view),
-		    content.len, content.p[content.len - 1]));
+	if (size && !is_covered)
+		dropper_wait(dropper_send(inode_node_id(n, h->view), size));
 }

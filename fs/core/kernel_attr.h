@@ -16,11 +16,15 @@
  *    can cancel the reply that carries its new size.
  * 3. A barrier (barrier.h) ends the loans of all open files.
  * 4. While a file has a writer, every reply has its present size, even for a
- *    reader of an earlier generation (kv/entry.c).
+ *    reader of an earlier generation (kv/entry.c). Beside a reader that has
+ *    locked the present one, it is refused (handle_is_displaced()).
+ * 5. A lock leaves another file alone if this mount has made its latest change,
+ *    because a process may be working on it under a lock of its own.
  *
  * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
- * copy without a request. For them, a lock raises the size of its own file.
- * FUSE has no notification that lowers it, but a short read does.
+ * copy without a request. For them, a lock raises the size of its own file and
+ * of its user's other open files. FUSE has no notification that lowers it, but
+ * a short read does.
  *
  * All functions are thread-safe, and take inode.lock.
  */
@@ -40,19 +44,23 @@ void kernel_attr_set_paged(struct inode *n);
 /* End n's loan, if it has one. Does not block. Returns 0 or -errno, which is
  * -ENOENT if the kernel does not know n yet. */
 int kernel_attr_recall(struct fs *fs, struct inode *n);
-/* After a write to a superseded inode, do that for the current one. */
+/* After a write to n, do that for its siblings (inode.h). */
 void kernel_attr_after_write(struct fs *fs, const struct inode *n);
 /* The same for an open file at a barrier. */
 void kernel_attr_expire(struct fs *fs, struct inode *n);
 
-/* After a lock on h, drop the file's pages and raise its size, if necessary.
- * Blocks on the daemon and the dropper. If the file cannot be read, the size
- * remains until the kernel requests it. */
-void kernel_attr_refresh(struct fs *fs, struct caller *c, struct handle *h);
-/* Wait for that, before a new handle of n is given to the kernel. */
+/* After a lock on n, drop the pages of c's view and raise its size, if
+ * necessary. n's attributes must be current. Blocks on the daemon and the
+ * dropper. If the daemon fails, the size remains until the kernel requests it.
+ */
+void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n);
+/* The same for an open file that a lock on something else may protect. */
+void kernel_attr_refresh_other(
+    struct fs *fs, struct caller *c, struct inode *n);
+/* Wait for those, before a reply that opens or truncates n. */
 void kernel_attr_wait(struct inode *n);
 /* Raise the size of h's view to that of the content that h is being opened
  * with, which may be newer than the lookup. Can block on the dropper. */
-void kernel_attr_cover(struct handle *h, struct tally_bytes content);
+void kernel_attr_cover(struct handle *h, uint64_t size);
 
 #endif

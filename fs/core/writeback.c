@@ -331,21 +331,19 @@ int writeback_sync_job(struct fs *fs, struct caller *c)
 	return sync_selected(fs, c, is_of_job, &c->fence, commit_or_discard);
 }
 
-static bool is_sibling_of(const struct inode *n, const void *other)
+bool writeback_has_changes(struct fs *fs, const struct inode *n)
 {
-	return inode_is_sibling(n, other);
+	bool has_changes;
+
+	(void)pthread_mutex_lock(&fs->writeback->lock);
+	has_changes = n->deferred.since_ms != 0;
+	(void)pthread_mutex_unlock(&fs->writeback->lock);
+	return has_changes;
 }
 
-static int sync_sibling(struct fs *fs, struct caller *c, struct inode *n)
+bool writeback_is_fenced(const struct inode *n)
 {
-	c->has_attr = false; /* they are about to change */
-	return writeback_sync(fs, c, n);
-}
-
-int writeback_sync_siblings(
-    struct fs *fs, struct caller *c, const struct inode *n)
-{
-	return sync_selected(fs, c, is_sibling_of, n, sync_sibling);
+	return n->deferred.session || n->deferred.job;
 }
 
 static void commit_due(struct writeback *w, tally_msec due_ms)

@@ -71,9 +71,9 @@ int writeback_sync_job(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
 void writeback_report(
     struct fs *fs, const struct caller *c, const struct inode *n, int err);
 
-/* Commit the changes that were made through the siblings of n (inode.h). Call
- * it without an I/O lock. */
-int writeback_sync_siblings(
-    struct fs *fs, struct caller *c, const struct inode *n) TALLY_MUST_CHECK;
+/* Return true if n has buffered changes. Needs no lock. */
+bool writeback_has_changes(struct fs *fs, const struct inode *n);
+/* With the I/O lock held: return true if they were made under a lock. */
+bool writeback_is_fenced(const struct inode *n);
 
 #endif

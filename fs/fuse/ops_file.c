@@ -308,6 +308,24 @@ static void ops_poll(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
 
 /* --- reading and writing */
 
+int ops_check_generation(struct ops_call *o, const struct handle *h)
+{
+	bool is_displaced;
+
+	if (!h->inode->is_superseded)
+		return 0;
+	inode_lock(h->inode);
+	is_displaced = handle_is_displaced(h);
+	inode_unlock(h->inode);
+	if (!is_displaced)
+		return 0;
+	o->fs->record_error(o->fs, &o->c, "read", NULL,
+	    tally_fail(&o->c.msg, TALLY_ESTALE,
+		"this file was replaced, and another reader has locked its new "
+		"content; reopen it"));
+	return TALLY_ESTALE;
+}
+
 /* The caller frees *out with free_data(), also after a failure. */
 static int do_read(struct ops_call *o, struct handle *h, uint64_t offset,
     size_t len, struct file_data *out)
@@ -356,6 +374,8 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	if (o.c.fills_pages)
 		kernel_attr_set_paged(h->inode);
 	err = do_read(&o, h, (uint64_t)offset, size, &data);
+	if (!err && o.c.fills_pages)
+		err = ops_check_generation(&o, h);
 	if (err) {
 		ops_done(&o, NULL, NULL, err);
 	} else {
@@ -522,7 +542,7 @@ static void ops_fsyncdir(
 	(void)fi;
 	ops_begin(&o, req);
 	locks_refresh_key(o.fs->locks); /* so that this also tests a new key */
-	ops_done(&o, "sync", NULL, barrier_sync(o.fs, &o.c));
+	ops_done(&o, "sync", NULL, ops_lock_barrier(&o, NULL));
 }
 
 static void ops_release(

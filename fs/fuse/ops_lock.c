@@ -14,10 +14,11 @@
 #include "fs/core/barrier.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/core/writeback.h"
+#include "fs/kv/entry.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
 
-/* The thread that renews the lease may be the one that refreshes a file. */
+/* The thread that renews the lease may be the one that refreshes files. */
 enum { REFRESH_MS = 1000 };
 
 /* A blocking request, which outlives its call of the FUSE handler. */
@@ -76,30 +77,62 @@ static bool on_is_late(void *until_ms)
 	return tally_clock_mono_ms() >= *(const tally_msec *)until_ms;
 }
 
-/* Move h and the kernel on to the file's present content. */
-static void ops_lock_refresh_file(struct fs *fs, struct handle *h)
+static bool is_known_at(struct inode *n, uint64_t revision)
 {
-	tally_msec until_ms = tally_clock_mono_ms() + REFRESH_MS;
-	struct caller c = {.identity = CALLER_CHECKED,
-	    .uid = h->uid,
-	    .gid = h->gid,
-	    .interrupted = on_is_late,
-	    .arg = &until_ms,
-	    .fills_pages = true,
-	    .handle = h,
-	    .view = h->view};
+	bool is_known;
 
-	if (!h->inode->ops->refresh)
-		return;
-	h->inode->ops->refresh(fs, &c, h);
-	kernel_attr_refresh(fs, &c, h);
+	inode_lock(n);
+	is_known = n->attr.seen.revision >= revision;
+	inode_unlock(n);
+	return is_known;
 }
 
-/* After a grant, make later reads observe the newest revision. */
-static void ops_lock_refresh(struct fs *fs, struct handle *h)
+static void refresh_other_files(struct fs *fs, const struct caller *holder)
+{
+	struct barrier_file *files = barrier_list_files(fs, holder->uid);
+	const uint64_t revision = fs->granted_revision;
+
+	for (const struct barrier_file *f = files; f->inode; f++) {
+		struct caller c = *holder;
+
+		c.view = f->view;
+		c.has_attr = is_known_at(f->inode, revision);
+		if (!c.has_attr && !caller_is_interrupted(&c))
+			entry_revalidate(fs, &c, f->inode);
+		if (c.has_attr)
+			kernel_attr_refresh_other(fs, &c, f->inode);
+		inode_put(fs->inodes, f->inode);
+	}
+	free(files);
+}
+
+void ops_lock_refresh(
+    struct fs *fs, uint32_t uid, uint32_t gid, struct handle *h)
+{
+	tally_msec until_ms = tally_clock_mono_ms() + REFRESH_MS;
+	const struct caller holder = {.identity = CALLER_CHECKED,
+	    .uid = uid,
+	    .gid = gid,
+	    .interrupted = on_is_late,
+	    .arg = &until_ms};
+
+	if (h && h->inode->ops->refresh) {
+		struct caller c = holder;
+
+		c.handle = h;
+		c.view = h->view;
+		h->has_locked = true;
+		h->inode->ops->refresh(fs, &c, h);
+		kernel_attr_refresh(fs, &c, h->inode);
+	}
+	refresh_other_files(fs, &holder);
+}
+
+/* Make later reads observe the newest revision. */
+static void after_grant(struct fs *fs, struct handle *h)
 {
 	barrier_pass(fs, h->inode->space, remote_seen_revision(fs->remote));
-	ops_lock_refresh_file(fs, h);
+	ops_lock_refresh(fs, h->uid, h->gid, h);
 }
 
 int ops_lock_barrier(struct ops_call *o, struct handle *h)
@@ -107,7 +140,7 @@ int ops_lock_barrier(struct ops_call *o, struct handle *h)
 	const int err = barrier_sync(o->fs, &o->c);
 
 	if (!err)
-		ops_lock_refresh_file(o->fs, h);
+		ops_lock_refresh(o->fs, o->c.uid, o->c.gid, h);
 	return err;
 }
 
@@ -144,7 +177,7 @@ static void on_unblocked(int err, void *arg)
 	struct ops_blocked *b = arg;
 
 	if (!err)
-		ops_lock_refresh(b->fs, b->h);
+		after_grant(b->fs, b->h);
 	(void)fuse_reply_err(b->req, ops_lock_errno(err));
 	free(b);
 }
@@ -208,7 +241,7 @@ static void ops_lock_acquire(
 	if (err == LOCKS_QUEUED)
 		return;
 	if (!err)
-		ops_lock_refresh(o->fs, h);
+		after_grant(o->fs, h);
 	ops_lock_reply(o, err);
 }
 

@@ -108,8 +108,10 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 /* The creation itself is known already, so do not wait for its event. */
 void ops_barrier(struct ops_call *o, const struct inode *n)
 {
-	if (n->space != SPACE_VIRTUAL && o->c.seen.revision)
-		barrier_pass(o->fs, n->space, o->c.seen.revision - 1);
+	if (n->space == SPACE_VIRTUAL || !o->c.seen.revision)
+		return;
+	barrier_pass(o->fs, n->space, o->c.seen.revision - 1);
+	ops_lock_refresh(o->fs, o->c.uid, o->c.gid, NULL);
 }
 
 static void make(fuse_req_t req, fuse_ino_t parent, const char *what,
@@ -330,6 +332,8 @@ static void ops_getattr(
 		o.c.has_attr = true;
 		err = do_getattr(&o, n, &s);
 	}
+	if (!err && o.c.handle)
+		err = ops_check_generation(&o, o.c.handle);
 	reply_attr(&o, &s, NULL, err);
 }
 
@@ -442,8 +446,10 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 		    do_setattr, &rq);
 	o.c.has_attr = true;
 	o.c.handle = h;
-	if (!err)
+	if (!err) {
+		kernel_attr_wait(o.inodes[0]);
 		err = do_getattr(&o, o.inodes[0], &s);
+	}
 	s.attr_ms = 0; /* the kernel would accept them even after a recall */
 	reply_attr(&o, &s, "setattr", err);
 }
@@ -507,7 +513,7 @@ static int query_xattr(struct ops_call *o, fuse_ino_t id, struct xattr_query *q)
 	if (q->name && ops_job_is_query(q->name))
 		return ops_job_query(o, q->name, &q->value);
 	if (q->name && strcmp(q->name, TALLY_MOUNT_BARRIER) == 0)
-		return barrier_sync(o->fs, &o->c);
+		return ops_lock_barrier(o, NULL);
 	if (q->name && strcmp(q->name, TALLY_MOUNT_CLUSTER) == 0) {
 		remote_cluster_id(o->fs->remote, &q->value);
 		return q->value.err;

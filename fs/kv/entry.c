@@ -157,7 +157,7 @@ static const struct handle *choose_handle(
 
 	if (best)
 		return best;
-	if (c->handle)
+	if (c->handle && !handle_is_displaced(c->handle))
 		return c->handle;
 	handle_each(h, n)
 	{
@@ -182,7 +182,7 @@ bool entry_get_kept(
 	h = choose_handle(c, n);
 	is_kept = !h || handle_reads_old_generation(h);
 	if (is_kept) {
-		n->kernel.is_outdated = true;
+		n->kernel.outdated_views = UINT64_MAX;
 		attr->size = h ? h->snapshot->attr.size : n->attr.kept_size;
 		attr->mtime_ns =
 		    h ? h->snapshot->attr.mtime_ns : n->attr.kept_mtime_ns;

@@ -38,7 +38,6 @@ struct drop {
 	uint64_t ticket;
 	uint64_t id;
 	uint64_t size;
-	uint64_t last_byte;
 	uint64_t npruned; /* if not 0, prune these instead of dropping id */
 	uint64_t pruned[DROPPER_PRUNE_MAX]; /* only npruned are sent */
 };
@@ -73,19 +72,30 @@ static void dropper_write(uint64_t unique, int32_t code, void *p, size_t len)
 	(void)written;
 }
 
+/* Only a store raises the size, and the kernel ignores an empty one. It sets
+ * the size before it copies the data (fuse_notify_store() in fs/fuse/dev.c), so
+ * a byte at an invalid address does that without changing any content. */
+static void dropper_raise(uint64_t id, uint64_t size)
+{
+	struct fuse_notify_store_out last = {
+	    .nodeid = id, .offset = size - 1, .size = 1};
+	struct fuse_out_header head = {
+	    sizeof(head) + sizeof(last) + 1, FUSE_NOTIFY_STORE, 0};
+	const struct iovec v[] = {
+	    {&head, sizeof(head)}, {&last, sizeof(last)}, {NULL, 1}};
+	ssize_t written = writev(fuse_session_fd(state.se), v, 3);
+
+	(void)written; /* EFAULT */
+}
+
 static void dropper_drop(const struct drop *d)
 {
 	struct fuse_notify_inval_inode_out all = {.ino = d->id};
-	struct {
-		struct fuse_notify_store_out where;
-		uint8_t byte;
-	} last = {{.nodeid = d->id, .offset = d->size - 1, .size = 1},
-	    (uint8_t)d->last_byte};
 
 	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
 	if (!d->size)
 		return;
-	dropper_write(0, FUSE_NOTIFY_STORE, &last, sizeof(last.where) + 1);
+	dropper_raise(d->id, d->size);
 	/* That has left a page, which would split the next readahead in two. */
 	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
 }
@@ -192,9 +202,9 @@ static uint64_t dropper_queue(struct drop *d)
 	return d->ticket;
 }
 
-uint64_t dropper_send(uint64_t id, uint64_t size, uint8_t last_byte)
+uint64_t dropper_send(uint64_t id, uint64_t size)
 {
-	struct drop d = {.id = id, .size = size, .last_byte = last_byte};
+	struct drop d = {.id = id, .size = size};
 
 	return dropper_queue(&d);
 }

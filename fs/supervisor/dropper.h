@@ -32,9 +32,9 @@ enum { DROPPER_PRUNE_MAX = 256 };
 void dropper_start(struct fuse_session *se);
 
 /* Queue a drop of all pages of node ID id. Unless size is 0, the kernel's size
- * is then raised to it; last_byte is the content at size - 1. Does not block.
- * Returns a ticket, or 0 if there is no dropper. Any thread. */
-uint64_t dropper_send(uint64_t id, uint64_t size, uint8_t last_byte);
+ * is then raised to it. Does not block. Returns a ticket, or 0 if there is no
+ * dropper. Any thread. */
+uint64_t dropper_send(uint64_t id, uint64_t size);
 /* The same for channel_prune() of 1 to DROPPER_PRUNE_MAX node IDs. */
 uint64_t dropper_prune(const uint64_t *ids, size_t count);
 /* Wait for the drop with this ticket, which may be 0, within the limits above.

@@ -26,6 +26,7 @@ struct shared_buf {
 	tally_nsec mtime_ns;    /* virtual file: when the content changed */
 	uint32_t uid;           /* virtual file: the user it was rendered for */
 	uint64_t epoch;         /* virtual file: remote_epoch() beforehand */
+	atomic_bool awaits_open; /* virtual file: a stat was its last use */
 };
 
 /* Take over the contents of b, even on failure. Returns NULL if b has an error

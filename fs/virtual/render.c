@@ -24,6 +24,7 @@
 #include "fs/rpc/target.h"
 
 enum { RENDER_MAX = 64 << 20, RENDER_DOC_MS = 200 };
+enum { SLACK_BYTES = 64, SIZE_KEPT_MS = 1000 }; /* see render_keep_size() */
 
 struct render_cached {
 	cJSON *root; /* NULL if there is none */
@@ -514,15 +515,14 @@ static int render_health(
 	return err == TALLY_EINTR ? err : 0;
 }
 
-/* Pad JSON with spaces to RENDER_SLOW_SIZE, so that stat(2) can report the size
- * without verifying the backup. */
-static int render_pad(struct tally_buf *out)
+/* Give text this size, with spaces before its final newline. */
+static int render_pad(struct tally_buf *out, size_t size)
 {
 	while (out->len && out->p[out->len - 1] == '\n')
 		out->len--;
-	while (!out->err && out->len < RENDER_SLOW_SIZE - 1)
+	while (!out->err && out->len < size - 1)
 		tally_buf_u8(out, ' ');
-	out->len = out->err ? out->len : RENDER_SLOW_SIZE - 1;
+	out->len = out->err ? out->len : size - 1;
 	tally_buf_u8(out, '\n');
 	return out->err;
 }
@@ -560,7 +560,8 @@ static int render_backup(
 	remote_unpark(fs->remote);
 	if (err == TALLY_ECORRUPT && out->len)
 		err = 0;
-	return err ? err : render_pad(out);
+	/* stat(2) can then report the size without verifying the backup. */
+	return err ? err : render_pad(out, RENDER_SLOW_SIZE);
 }
 
 static int render_bytes(
@@ -637,6 +638,29 @@ static struct shared_buf *render_last(
 	return NULL;
 }
 
+/* Return true for a report that any write through this mount can change. */
+static bool render_follows_writes(const struct tree_row *row)
+{
+	if (row->age_ms > RENDER_DOC_MS)
+		return false;
+	return row->render == TREE_REPORT ||
+	       (row->render == TREE_ROUTE && strstr(row->path, ".json"));
+}
+
+/* Archivers copy as many bytes as a stat(2) before the open has reported. Pad a
+ * report, so that its size stays the same while its numbers change. It grows
+ * early, so that even then an outdated size cuts only the padding. */
+static int render_keep_size(
+    struct tally_buf *text, const struct shared_buf *old)
+{
+	const bool is_recent =
+	    old && tally_clock_mono_ms() - old->made_ms < SIZE_KEPT_MS;
+
+	if (is_recent && text->len + SLACK_BYTES / 2 <= old->len)
+		return render_pad(text, old->len);
+	return render_pad(text, text->len + SLACK_BYTES);
+}
+
 /* Replace the inode's cached content, updating its mtime if the content
  * changed. */
 static struct shared_buf *render_set(struct fs *fs, const struct caller *c,
@@ -683,8 +707,8 @@ static bool render_is_fresh(struct fs *fs, const struct inode *n,
 	tally_msec age = tally_clock_mono_ms() - last->made_ms;
 
 	/* tar compares stat(2) with what it then opens, so that rendering
-	 * should still be fresh for the open. */
-	if (need == RENDER_STAT)
+	 * should still be fresh for the open, and for its lookup. */
+	if (need == RENDER_STAT && !last->awaits_open)
 		age *= 2;
 	return age < (tally_msec)n->row->age_ms &&
 	       (last->epoch == remote_epoch(fs->remote) ||
@@ -707,6 +731,8 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 	if (cached_only)
 		return TALLY_EAGAIN;
 	err = render_bytes(fs, c, n, &body);
+	if (!err && render_follows_writes(n->row))
+		err = render_keep_size(&body, last);
 	if (err) {
 		tally_buf_fini(&body);
 		if (need == RENDER_STAT && last && err != TALLY_ENOTFOUND) {

@@ -384,7 +384,11 @@ static int file_getattr(
 			n->row->render != TREE_LATEST &&
 			n->row->render != TREE_LABEL;
 	text = get_opened(n, c->view);
-	err = text ? 0 : render_get(fs, &quick, n, RENDER_STAT, &text);
+	if (!text) {
+		err = render_get(fs, &quick, n, RENDER_STAT, &text);
+		if (!err)
+			text->awaits_open = true;
+	}
 	if (err) /* otherwise it exists, but its size is unknown */
 		return err == TALLY_ENOTFOUND || err == TALLY_EINTR ? err : 0;
 	set_size(&out->st, text->len);
@@ -422,8 +426,9 @@ static int file_open(struct fs *fs, struct caller *c, struct handle *h)
 		return err;
 	h->ops = &ops;
 	h->snapshot = text;
+	text->awaits_open = false;
 	if (!c->no_wait) /* a restarted worker does not answer reads yet */
-		kernel_attr_cover(h, tally_bytes(text->p, text->len));
+		kernel_attr_cover(h, text->len);
 	return 0;
 }
 

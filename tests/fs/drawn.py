@@ -78,7 +78,7 @@ def send(fd, count, offset):
 def draw_call(rng, space, mark, local, has_just_locked):
     """Return the name of a valid call, and a function that makes it on a descriptor. `local` is
     that descriptor's twin in a local directory. has_just_locked is true for its first call after
-    taking a lock on it."""
+    a lock that refreshes it."""
     flags, end = fcntl.fcntl(local, fcntl.F_GETFL), os.fstat(local).st_size
     position, count = os.lseek(local, 0, os.SEEK_CUR), draw_size(rng, space)
     offset = rng.choice((0, draw_size(rng, space), rng.randint(0, end), max(end - 100, 0)))

@@ -147,6 +147,18 @@ def test_a_rendering_that_changes_during_the_open_is_whole(here, name):
     assert is_running(writer)
 
 
+@pytest.mark.parametrize("name", ["status.json", "cluster/status.json", "limits.json", "dashboard",
+                                  "cluster/dashboard.json", "metrics/json", "metrics/prometheus"])
+def test_the_size_from_before_the_open_fits_the_text(here, name):
+    """BusyBox's tar and cpio copy that many bytes. The pause lets the metrics expire."""
+    for length in [1, 99999] * 8:
+        size = os.stat(f"{here}/{name}").st_size
+        put(f"{here}/keys/churn", os.urandom(length))
+        time.sleep(0.04)
+        text = get(f"{here}/{name}")
+        assert len(text.rstrip()) <= size <= len(text)
+
+
 def test_tools_copy_the_whole_mount(here):
     run("tar", "cf", "all.tar", "--exclude=keys", "-C", here, ".")
     assert len(run("tar", "tf", "all.tar").out.splitlines()) > 50

@@ -8,7 +8,8 @@ import uuid
 import pytest
 from drawn import send
 
-from tallytest.files import APPEND, assert_same, fork, get, is_running, opened, put
+from tallytest import wait_for
+from tallytest.files import APPEND, assert_same, fork, get, is_running, opened, outcome, put
 
 
 def repeat(call, *arguments):
@@ -25,12 +26,43 @@ def name(here, there, space):
     return name
 
 
-def test_an_append_under_the_lock_reports_its_offset(here, there, name):
-    with opened(f"{here}/{name}", APPEND) as fd:
-        put(f"{there}/{name}", os.urandom(500), APPEND)
-        fcntl.flock(fd, fcntl.LOCK_EX)
+# Each takes a descriptor of the file, and the path of a lock beside it.
+LOCKS = {"flock": lambda fd, path: fcntl.flock(fd, fcntl.LOCK_EX),
+         "lock_file": lambda fd, path: fcntl.flock(os.open(path, os.O_CREAT), fcntl.LOCK_EX),
+         "exclusive": lambda fd, path: os.open(path, os.O_CREAT | os.O_EXCL),
+         "mkdir": lambda fd, path: os.mkdir(path),
+         "sync": lambda fd, path: os.fsync(os.open(os.path.dirname(path), os.O_RDONLY))}
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+@pytest.mark.parametrize("change", [APPEND, os.O_WRONLY, os.O_WRONLY | os.O_TRUNC])
+def test_calls_that_do_not_request_the_size_have_it(here, there, name, lock, change):
+    with opened(f"{here}/{name}", os.O_RDWR | os.O_APPEND) as fd:
+        send(fd, 9999, 0)
+        put(f"{there}/{name}", os.urandom(1500), change)
+        want = get(f"{there}/{name}")
+        LOCKS[lock](fd, f"{here}/{name}.lock")
+        assert_same(send(fd, 9999, 0), want)
         os.write(fd, b"record")
-        assert os.lseek(fd, 0, os.SEEK_CUR) == 1506
+        assert os.lseek(fd, 0, os.SEEK_CUR) == len(want) + 6
+
+
+def test_a_lock_does_not_begin_to_read_a_version(here, there, name):
+    with opened(f"{here}/{name}", os.O_RDONLY) as fd:
+        put(f"{there}/{name}", b"more", APPEND)
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        put(f"{here}/{name}", b"0123456789")
+        assert os.pread(fd, 99, 2) == b"23456789"
+
+
+def test_an_earlier_descriptor_does_not_publish_a_truncation(here, there, name):
+    with opened(f"{here}/{name}", os.O_RDWR) as earlier:
+        put(f"{there}/{name}", b"precious")
+        with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
+            os.fstat(earlier)
+            os.read(earlier, 1)
+            there.catch_up()
+            assert get(f"{there}/{name}") == b"precious"
 
 
 def test_a_file_has_shrunk_and_grown_since_its_pages_were_read(here, there, name):
@@ -70,6 +102,29 @@ def test_a_reader_from_before_a_replacement_does_not_disturb_the_holder(here, th
         os.write(fd, b".")
         fcntl.flock(fd, fcntl.LOCK_UN)
     assert is_running(reader)
+
+
+@pytest.mark.parametrize("size", [300, 9000])
+def test_a_reader_of_replaced_content_yields_to_one_that_locks(here, there, name, size):
+    def read_on():
+        os.close(fd)
+        while True:
+            outcome(os.lseek, reader, 0, os.SEEK_END)
+            outcome(os.pread, reader, 9999, 0)
+
+    old, new = get(f"{here}/{name}"), os.urandom(size)
+    reader, fd = (os.open(f"{here}/{name}", os.O_RDONLY) for _ in range(2))
+    other = fork(read_on)
+    put(f"{there}/{name}", new)
+    fcntl.flock(fd, fcntl.LOCK_SH)
+    for _ in range(200):
+        assert os.lseek(fd, 0, os.SEEK_END) == size
+        assert_same(os.pread(fd, 9999, 0), new)
+        assert_same(send(fd, 9999, 0), new)
+    assert outcome(os.pread, reader, 9999, 0) == ("ESTALE" if name.startswith("blobs") else old)
+    os.close(fd)
+    wait_for(lambda: outcome(os.pread, reader, 9999, 0) == old, "the old content")
+    assert is_running(other)
 
 
 def test_sendfile_ends_where_a_locked_file_was_cut(here, there, name):

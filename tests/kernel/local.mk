@@ -9,6 +9,7 @@ kernel_tests = \
 	tests/fs/test_matrix_changes.py::test_read_is_atomic_during_local_overwrites \
 	tests/fs/test_matrix_changes.py::test_readers_get_the_old_value_until_the_first_write \
 	tests/fs/test_replaced.py \
+	tests/fs/test_size.py \
 	tests/fs/test_survive.py \
 	tests/fs/test_unlink_open.py \
 	tests/fs/test_values.py \
