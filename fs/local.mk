@@ -62,6 +62,7 @@ libfs_a_SOURCES = \
 	fs/fuse/ops_noopen.c \
 	fs/fuse/ops_path.c \
 	fs/fuse/ops_priv.h \
+	fs/fuse/ops_refresh.c \
 	fs/fuse/ops_restore.c \
 	fs/kv/directory.c \
 	fs/kv/directory.h \

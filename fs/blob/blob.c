@@ -807,7 +807,7 @@ static int blob_getattr(
 			return err;
 	}
 	if (b)
-		pages_wait(n, &b->pages);
+		pages_wait(c, n, &b->pages);
 	may_cache = fs->cache[n->space] && !count_writers(n) &&
 		    !n->is_superseded && !n->rebinds;
 	entry_stat(fs, n, &attr, may_cache, out);
@@ -890,8 +890,7 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	}
 	if (!err && !uses_pending)
 		err = read_base(c, h, offset, len, out);
-	/* After a lock, it must not get content that was truncated. */
-	if (!err && h->uses_pages && !h->has_locked)
+	if (!err && h->uses_pages)
 		pages_end_read(c, n, &b->pages, offset, len, out);
 	return err;
 }
@@ -1166,7 +1165,7 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	}
 	inode_end_io(n);
 	if (!err && (h->flags & O_TRUNC))
-		pages_wait(n, &b->pages);
+		pages_wait(c, n, &b->pages);
 	if (!err && !h->keeps_pages)
 		(void)kernel_attr_recall(fs, n); /* the size may be outdated */
 	return err;

@@ -40,6 +40,7 @@ void pages_shrink(
 	inode_lock(n);
 	is_needed = old && has_reader(n);
 	p->safe_size = MIN(p->safe_size, size);
+	p->drops = n->kernel.drops;
 	p->previous = is_needed ? old : NULL;
 	p->previous_ms = is_needed ? tally_clock_mono_ms() + PREVIOUS_MS : 0;
 	inode_unlock(n);
@@ -58,14 +59,14 @@ void pages_drop(struct inode *n, struct pages *p)
 	inode_unlock(n);
 }
 
-void pages_wait(struct inode *n, const struct pages *p)
+void pages_wait(const struct caller *c, struct inode *n, const struct pages *p)
 {
 	uint64_t ticket;
 
 	inode_lock(n);
 	ticket = p->ticket;
 	inode_unlock(n);
-	dropper_wait(ticket);
+	dropper_wait(c, ticket);
 }
 
 void pages_begin_write(struct inode *n, struct pages *p, uint64_t size)
@@ -86,7 +87,7 @@ void pages_end_write(struct inode *n, struct pages *p, uint64_t size)
 		p->safe_size = size;
 	}
 	inode_unlock(n);
-	pages_wait(n, p);
+	pages_wait(NULL, n, p);
 	inode_lock(n);
 	p->is_growing = false;
 	inode_unlock(n);
@@ -111,6 +112,9 @@ void pages_begin_read(struct inode *n, struct pages *p)
 {
 	inode_lock(n);
 	p->were_read = true;
+	/* After a lock, sendfile(2) relies on a short READ to find the end. */
+	if (p->drops != n->kernel.drops)
+		p->previous_ms = MIN(p->previous_ms, tally_clock_mono_ms());
 	inode_unlock(n);
 }
 

@@ -32,6 +32,7 @@ struct pages {
 	uint64_t safe_size;  /* no page is padded before this offset */
 	uint64_t ticket;     /* of the last drop */
 	_Atomic tally_msec previous_ms; /* when previous expires; 0 = none */
+	unsigned drops;                 /* inode_kernel.drops when it was set */
 	struct pending *previous;       /* protected by the I/O lock */
 };
 
@@ -59,7 +60,7 @@ void pages_begin_write(struct inode *n, struct pages *p, uint64_t size);
 /* Wait until the kernel may learn the size that the write has left. */
 void pages_end_write(struct inode *n, struct pages *p, uint64_t size);
 /* Wait for the last drop, before a reply that gives the kernel a size. */
-void pages_wait(struct inode *n, const struct pages *p);
+void pages_wait(const struct caller *c, struct inode *n, const struct pages *p);
 /* Call these before and after reading len bytes for the page cache. */
 void pages_begin_read(struct inode *n, struct pages *p);
 void pages_end_read(struct caller *c, struct inode *n, struct pages *p,

@@ -149,8 +149,6 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 	bool is_outdated = false, has_moved_on = false;
 
 	inode_lock(n);
-	if (is_own)
-		n->kernel.own_revision = attr->revision;
 	if (seen->revision >= a->seen.revision) {
 		if (a->last.revision != attr->revision) {
 			is_outdated =

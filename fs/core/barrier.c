@@ -16,7 +16,7 @@ enum { INTERRUPT_POLL_MS = 50 };
 
 struct barrier {
 	pthread_mutex_t lock;
-	struct list files;   /* handles */
+	struct list files;   /* handles, newest first */
 	struct list closing; /* handles, oldest first */
 	uint64_t closes;     /* number of the last of those */
 	pthread_cond_t closed;
@@ -45,7 +45,7 @@ void barrier_add(struct barrier *b, struct handle *h)
 	if (!h->inode->ops->refresh)
 		return;
 	(void)pthread_mutex_lock(&b->lock);
-	list_add_tail(&b->files, &h->barrier_link);
+	list_add_tail(b->files.next, &h->barrier_link);
 	(void)pthread_mutex_unlock(&b->lock);
 }
 
@@ -61,12 +61,7 @@ void barrier_remove(struct barrier *b, struct handle *h)
 
 void barrier_begin_close(struct barrier *b, struct handle *h)
 {
-	bool truncates;
-
-	inode_lock(h->inode);
-	truncates = h->truncation == TRUNC_PENDING;
-	inode_unlock(h->inode);
-	if (!truncates)
+	if (!handle_is_truncating(h))
 		return;
 	(void)pthread_mutex_lock(&b->lock);
 	h->closing_number = ++b->closes;

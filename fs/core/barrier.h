@@ -36,8 +36,8 @@ struct barrier_file {
 };
 
 /* Return the files that a lock of this user may protect: those that it or root
- * has opened, unless the descriptor keeps replaced content. The caller releases
- * each inode, and frees the array. */
+ * has opened, unless the descriptor keeps replaced content. The last opened is
+ * first. The caller releases each inode, and frees the array. */
 struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid);
 
 /* Record that RELEASE has arrived for h, before the next request is read. */

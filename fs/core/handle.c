@@ -219,6 +219,16 @@ int handle_check_close(
 	return handle_check(c, h, false);
 }
 
+bool handle_is_truncating(const struct handle *h)
+{
+	bool is_truncating;
+
+	inode_lock(h->inode);
+	is_truncating = h->truncation == TRUNC_PENDING;
+	inode_unlock(h->inode);
+	return is_truncating;
+}
+
 bool handle_has_reader(struct inode *n)
 {
 	bool found = false;
@@ -249,19 +259,16 @@ bool handle_reads_old_generation(const struct handle *h)
 		   attr_generation(&h->inode->attr.last);
 }
 
-bool handle_is_displaced(const struct handle *h)
+uint64_t handle_present_views(struct inode *n)
 {
-	/* A writer gives every handle the present size. */
-	if (!handle_reads_old_generation(h) || handle_find_writer(h->inode))
-		return false;
-	handle_each(other, h->inode)
+	uint64_t views = 0;
+
+	handle_each(h, n)
 	{
-		if (!other->has_locked || other->view != h->view)
-			continue;
-		if (!handle_reads_old_generation(other))
-			return true;
+		if (!handle_reads_old_generation(h))
+			views |= UINT64_C(1) << h->view;
 	}
-	return false;
+	return views;
 }
 
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)

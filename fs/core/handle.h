@@ -42,7 +42,6 @@ struct handle {
 	/* Set before the kernel learns the handle, and read by each request for
 	 * it, which orders the members above for the other threads. */
 	atomic_bool is_published;
-	atomic_bool has_locked; /* or synced, at any time */
 	/* The lock session that covered a buffered, unterminated line, or 0. */
 	_Atomic uint64_t line_session;
 	_Atomic uint64_t line_job; /* likewise, that of a job */
@@ -120,14 +119,16 @@ void handle_set_snapshot(struct handle *h, struct shared_buf *buf);
 int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out);
 
+/* Return true if h is TRUNC_PENDING. Takes inode.lock. */
+bool handle_is_truncating(const struct handle *h);
 /* Return true if any handle of n can read. Takes inode.lock. */
 bool handle_has_reader(struct inode *n);
 /* With inode.lock held: return a writable handle of n, or NULL. */
 const struct handle *handle_find_writer(struct inode *n);
 /* With inode.lock held: return true if h keeps content that was replaced. */
 bool handle_reads_old_generation(const struct handle *h);
-/* With inode.lock held: return true if h does, but the kernel's one size and
- * page cache are needed by a reader that has locked the present generation. */
-bool handle_is_displaced(const struct handle *h);
+/* With inode.lock held: return a bit for each view of the stored file n that
+ * has any other handle. */
+uint64_t handle_present_views(struct inode *n);
 
 #endif

@@ -101,14 +101,11 @@ struct inode_kernel {
 	bool is_lent;
 	tally_msec settled_ms; /* no loan until then */
 
-	_Atomic uint64_t
-	    own_revision; /* of the last change through the inode */
-
-	/* Since the last refresh after a lock. */
-	_Atomic uint64_t
-	    outdated_views; /* bits; by a change that they missed */
+	/* Since the last refresh: a bit for each view that missed a change. */
+	_Atomic uint64_t outdated_views;
 	bool has_pages;
-	_Atomic uint64_t ticket; /* of the drop for that lock */
+	_Atomic uint64_t ticket; /* of that refresh's drop */
+	unsigned drops;          /* by all refreshes */
 };
 
 /* Owned by content_cache.c and protected by its lock. */

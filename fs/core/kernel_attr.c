@@ -132,6 +132,7 @@ static void send_drop(struct inode *n, unsigned view, const struct stat *s)
 		k->mtime = (struct timespec){0};
 	k->ticket = dropper_send(inode_node_id(n, view), size);
 	k->size = MAX(k->size, size);
+	k->drops++;
 	if (s)
 		k->outdated_views &= ~(UINT64_C(1) << view);
 }
@@ -148,48 +149,7 @@ void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n)
 		send_drop(n, c->view, has_size ? &s.st : NULL);
 	n->kernel.has_pages = false;
 	inode_unlock(n);
-	kernel_attr_wait(n);
-}
-
-struct version_query {
-	const struct caller *c;
-	uint64_t revision;
-	bool is_foreign;
-};
-
-static void check_author(struct inode *n, void *arg)
-{
-	struct version_query *q = arg;
-
-	/* A change can be seen before its own response has arrived. */
-	if (q->is_foreign && n->kernel.own_revision < q->revision) {
-		q->is_foreign = !inode_begin_io(q->c, n);
-		if (q->is_foreign)
-			inode_end_io(n);
-	}
-	q->is_foreign &= n->kernel.own_revision < q->revision;
-}
-
-/* Return true if the version of n's file at revision is another client's. */
-static bool is_foreign(
-    struct fs *fs, const struct caller *c, struct inode *n, uint64_t revision)
-{
-	struct version_query q = {c, revision, true};
-
-	check_author(n, &q);
-	inode_each_other(fs->inodes, n, check_author, &q);
-	return q.is_foreign;
-}
-
-/* Return true if a view shows the present generation. n->lock is held. */
-static bool shows_present(struct inode *n, unsigned view)
-{
-	handle_each(h, n)
-	{
-		if (h->view == view && !handle_reads_old_generation(h))
-			return true;
-	}
-	return false;
+	kernel_attr_wait(c, n);
 }
 
 void kernel_attr_refresh_other(struct fs *fs, struct caller *c, struct inode *n)
@@ -199,26 +159,26 @@ void kernel_attr_refresh_other(struct fs *fs, struct caller *c, struct inode *n)
 		struct tally_attr attr;
 
 		attr_cache_last(n, &attr);
-		if (!is_foreign(fs, c, n, attr.revision) ||
-		    n->ops->getattr(fs, c, n, &s))
+		if (n->ops->getattr(fs, c, n, &s))
 			break;
 		inode_lock(n);
 		if (n->attr.last.revision == attr.revision &&
-		    is_outdated(n, c->view) && shows_present(n, c->view))
+		    is_outdated(n, c->view) &&
+		    (handle_present_views(n) >> c->view & 1))
 			send_drop(n, c->view, &s.st);
 		inode_unlock(n);
 	}
-	kernel_attr_wait(n);
+	kernel_attr_wait(c, n);
 }
 
-void kernel_attr_wait(struct inode *n)
+void kernel_attr_wait(const struct caller *c, struct inode *n)
 {
 	const uint64_t ticket = n->kernel.ticket;
 
 	if (!ticket)
 		return;
 	channel_pass_turn();
-	dropper_wait(ticket);
+	dropper_wait(c, ticket);
 }
 
 void kernel_attr_cover(struct handle *h, uint64_t size)
@@ -230,5 +190,6 @@ void kernel_attr_cover(struct handle *h, uint64_t size)
 	is_covered = n->kernel.view == h->view && n->kernel.size >= size;
 	inode_unlock(n);
 	if (size && !is_covered)
-		dropper_wait(dropper_send(inode_node_id(n, h->view), size));
+		dropper_wait(
+		    NULL, dropper_send(inode_node_id(n, h->view), size));
 }

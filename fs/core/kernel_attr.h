@@ -16,10 +16,10 @@
  *    can cancel the reply that carries its new size.
  * 3. A barrier (barrier.h) ends the loans of all open files.
  * 4. While a file has a writer, every reply has its present size, even for a
- *    reader of an earlier generation (kv/entry.c). Beside a reader that has
- *    locked the present one, it is refused (handle_is_displaced()).
- * 5. A lock leaves another file alone if this mount has made its latest change,
- *    because a process may be working on it under a lock of its own.
+ *    reader of an earlier generation (kv/entry.c).
+ * 5. A call that changes a file refreshes its other views and siblings before
+ *    it returns. Otherwise an unrelated lock would, and cancel a reply that the
+ *    holder is awaiting.
  *
  * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
  * copy without a request. For them, a lock raises the size of its own file and
@@ -54,11 +54,11 @@ void kernel_attr_expire(struct fs *fs, struct inode *n);
  * dropper. If the daemon fails, the size remains until the kernel requests it.
  */
 void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n);
-/* The same for an open file that a lock on something else may protect. */
+/* The same for an open file that was not locked itself. */
 void kernel_attr_refresh_other(
     struct fs *fs, struct caller *c, struct inode *n);
 /* Wait for those, before a reply that opens or truncates n. */
-void kernel_attr_wait(struct inode *n);
+void kernel_attr_wait(const struct caller *c, struct inode *n);
 /* Raise the size of h's view to that of the content that h is being opened
  * with, which may be newer than the lookup. Can block on the dropper. */
 void kernel_attr_cover(struct handle *h, uint64_t size);

@@ -47,7 +47,7 @@ static void prune(struct trimmer *t)
 		count = inode_take_unused(
 		    t->fs->inodes, RECENT_INODES, ids, DROPPER_PRUNE_MAX);
 		if (count)
-			dropper_wait(dropper_prune(ids, count));
+			dropper_wait(NULL, dropper_prune(ids, count));
 	} while (count == DROPPER_PRUNE_MAX && !t->is_stopping);
 }
 

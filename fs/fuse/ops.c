@@ -72,7 +72,7 @@ int ops_invalidate(uint64_t id, bool pages)
 	int rc = se ? fuse_lowlevel_notify_inval_inode(se, id, -1, 0) : 0;
 
 	if (se && !rc && pages)
-		dropper_wait(dropper_send(id, 0));
+		dropper_wait(NULL, dropper_send(id, 0));
 	return rc;
 }
 

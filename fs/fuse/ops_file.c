@@ -86,7 +86,7 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 static void describe(
     struct ops_call *o, struct handle *h, struct fuse_file_info *fi)
 {
-	kernel_attr_wait(h->inode);
+	kernel_attr_wait(&o->c, h->inode);
 	fi->fh = supervisor_number(h);
 	fi->direct_io = !h->uses_pages;
 	fi->keep_cache = h->uses_pages && h->keeps_pages;
@@ -308,24 +308,6 @@ static void ops_poll(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
 
 /* --- reading and writing */
 
-int ops_check_generation(struct ops_call *o, const struct handle *h)
-{
-	bool is_displaced;
-
-	if (!h->inode->is_superseded)
-		return 0;
-	inode_lock(h->inode);
-	is_displaced = handle_is_displaced(h);
-	inode_unlock(h->inode);
-	if (!is_displaced)
-		return 0;
-	o->fs->record_error(o->fs, &o->c, "read", NULL,
-	    tally_fail(&o->c.msg, TALLY_ESTALE,
-		"this file was replaced, and another reader has locked its new "
-		"content; reopen it"));
-	return TALLY_ESTALE;
-}
-
 /* The caller frees *out with free_data(), also after a failure. */
 static int do_read(struct ops_call *o, struct handle *h, uint64_t offset,
     size_t len, struct file_data *out)
@@ -374,8 +356,6 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	if (o.c.fills_pages)
 		kernel_attr_set_paged(h->inode);
 	err = do_read(&o, h, (uint64_t)offset, size, &data);
-	if (!err && o.c.fills_pages)
-		err = ops_check_generation(&o, h);
 	if (err) {
 		ops_done(&o, NULL, NULL, err);
 	} else {
@@ -388,14 +368,10 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 static int fence_write(struct ops_call *o, struct handle *h)
 {
 	const int err = ops_fence(o, h);
-	bool truncates;
 
 	if (!err || !h->ops->refuse)
 		return err;
-	inode_lock(h->inode);
-	truncates = h->truncation == TRUNC_PENDING;
-	inode_unlock(h->inode);
-	if (truncates && !inode_begin_io(&o->c, h->inode)) {
+	if (handle_is_truncating(h) && !inode_begin_io(&o->c, h->inode)) {
 		h->ops->refuse(o->fs, h, err);
 		inode_end_io(h->inode);
 	}
@@ -428,6 +404,10 @@ int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
 	err = do_write(o, h, w);
 	handle_record_result(h, w, err);
 	kernel_attr_after_write(o->fs, h->inode);
+	/* That would store half of a blob's replacement, so its close does it.
+	 */
+	if (!err && !w->is_mapping && !handle_is_truncating(h))
+		ops_refresh_siblings(o, h->inode, h->view);
 	return err;
 }
 
@@ -498,9 +478,13 @@ static void ops_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 	(void)id;
 	if (h->ops->flush && handle_is_writable(h)) {
+		const bool truncates = handle_is_truncating(h);
+
 		ops_fence_close(&o, h);
 		err = h->ops->flush(o.fs, &o.c, h, fi->lock_owner);
 		o.is_reported = err && h->ops->reports_errors;
+		if (truncates && !handle_is_truncating(h))
+			ops_refresh_siblings(&o, h->inode, h->view);
 	}
 	unlock_err = ops_lock_flush(&o, h, fi->lock_owner);
 	if (!err)

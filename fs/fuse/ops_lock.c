@@ -12,14 +12,9 @@
 
 #include "base/mem.h"
 #include "fs/core/barrier.h"
-#include "fs/core/kernel_attr.h"
 #include "fs/core/writeback.h"
-#include "fs/kv/entry.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
-
-/* The thread that renews the lease may be the one that refreshes files. */
-enum { REFRESH_MS = 1000 };
 
 /* A blocking request, which outlives its call of the FUSE handler. */
 struct ops_blocked {
@@ -72,67 +67,11 @@ static int ops_lock_commit(
 	return err ? err : handle_check(&o->c, h, false);
 }
 
-static bool on_is_late(void *until_ms)
-{
-	return tally_clock_mono_ms() >= *(const tally_msec *)until_ms;
-}
-
-static bool is_known_at(struct inode *n, uint64_t revision)
-{
-	bool is_known;
-
-	inode_lock(n);
-	is_known = n->attr.seen.revision >= revision;
-	inode_unlock(n);
-	return is_known;
-}
-
-static void refresh_other_files(struct fs *fs, const struct caller *holder)
-{
-	struct barrier_file *files = barrier_list_files(fs, holder->uid);
-	const uint64_t revision = fs->granted_revision;
-
-	for (const struct barrier_file *f = files; f->inode; f++) {
-		struct caller c = *holder;
-
-		c.view = f->view;
-		c.has_attr = is_known_at(f->inode, revision);
-		if (!c.has_attr && !caller_is_interrupted(&c))
-			entry_revalidate(fs, &c, f->inode);
-		if (c.has_attr)
-			kernel_attr_refresh_other(fs, &c, f->inode);
-		inode_put(fs->inodes, f->inode);
-	}
-	free(files);
-}
-
-void ops_lock_refresh(
-    struct fs *fs, uint32_t uid, uint32_t gid, struct handle *h)
-{
-	tally_msec until_ms = tally_clock_mono_ms() + REFRESH_MS;
-	const struct caller holder = {.identity = CALLER_CHECKED,
-	    .uid = uid,
-	    .gid = gid,
-	    .interrupted = on_is_late,
-	    .arg = &until_ms};
-
-	if (h && h->inode->ops->refresh) {
-		struct caller c = holder;
-
-		c.handle = h;
-		c.view = h->view;
-		h->has_locked = true;
-		h->inode->ops->refresh(fs, &c, h);
-		kernel_attr_refresh(fs, &c, h->inode);
-	}
-	refresh_other_files(fs, &holder);
-}
-
 /* Make later reads observe the newest revision. */
 static void after_grant(struct fs *fs, struct handle *h)
 {
 	barrier_pass(fs, h->inode->space, remote_seen_revision(fs->remote));
-	ops_lock_refresh(fs, h->uid, h->gid, h);
+	ops_refresh_files(fs, h->uid, h->gid, h);
 }
 
 int ops_lock_barrier(struct ops_call *o, struct handle *h)
@@ -140,7 +79,7 @@ int ops_lock_barrier(struct ops_call *o, struct handle *h)
 	const int err = barrier_sync(o->fs, &o->c);
 
 	if (!err)
-		ops_lock_refresh(o->fs, o->c.uid, o->c.gid, h);
+		ops_refresh_files(o->fs, o->c.uid, o->c.gid, h);
 	return err;
 }
 

@@ -111,7 +111,7 @@ void ops_barrier(struct ops_call *o, const struct inode *n)
 	if (n->space == SPACE_VIRTUAL || !o->c.seen.revision)
 		return;
 	barrier_pass(o->fs, n->space, o->c.seen.revision - 1);
-	ops_lock_refresh(o->fs, o->c.uid, o->c.gid, NULL);
+	ops_refresh_files(o->fs, o->c.uid, o->c.gid, NULL);
 }
 
 static void make(fuse_req_t req, fuse_ino_t parent, const char *what,
@@ -332,8 +332,6 @@ static void ops_getattr(
 		o.c.has_attr = true;
 		err = do_getattr(&o, n, &s);
 	}
-	if (!err && o.c.handle)
-		err = ops_check_generation(&o, o.c.handle);
 	reply_attr(&o, &s, NULL, err);
 }
 
@@ -447,7 +445,10 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 	o.c.has_attr = true;
 	o.c.handle = h;
 	if (!err) {
-		kernel_attr_wait(o.inodes[0]);
+		if (rq.changes.set & REMOTE_SET_SIZE) {
+			ops_refresh_siblings(&o, o.inodes[0], inode_view(id));
+			kernel_attr_wait(&o.c, o.inodes[0]);
+		}
 		err = do_getattr(&o, o.inodes[0], &s);
 	}
 	s.attr_ms = 0; /* the kernel would accept them even after a recall */

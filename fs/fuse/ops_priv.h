@@ -114,10 +114,14 @@ int ops_entry(struct ops_call *o, struct inode *n,
 int ops_write_file(struct ops_call *o, struct handle *h,
     struct file_write *w) TALLY_MUST_CHECK;
 
-/* Call this before giving the kernel h's size or pages. Returns TALLY_ESTALE if
- * h is displaced (handle.h). */
-int ops_check_generation(
-    struct ops_call *o, const struct handle *h) TALLY_MUST_CHECK;
+/* After a user's barrier, give the kernel the sizes of that user's open files,
+ * and move the locked handle h, unless it is NULL, on to the present content.
+ * Call it without locks. Waits for about a second at most. */
+void ops_refresh_files(
+    struct fs *fs, uint32_t uid, uint32_t gid, struct handle *h);
+/* The same for a file's other views and siblings, after a change through this
+ * view of n. */
+void ops_refresh_siblings(struct ops_call *o, struct inode *n, unsigned view);
 
 /* After the exclusive creation of a name for n, which may serve as a lock. */
 void ops_barrier(struct ops_call *o, const struct inode *n);
@@ -134,11 +138,6 @@ void ops_use_noopen(struct fuse_lowlevel_ops *t);
 int ops_lock_flush(struct ops_call *o, struct handle *h, uint64_t owner);
 /* On RELEASE, before h is freed: commit, then release h's locks. */
 void ops_lock_release(struct ops_call *o, struct handle *h);
-/* After a user's barrier, give the kernel the sizes of that user's open files,
- * and move the locked handle h, unless it is NULL, on to the present content.
- * Waits for the daemon for at most a second. */
-void ops_lock_refresh(
-    struct fs *fs, uint32_t uid, uint32_t gid, struct handle *h);
 /* Show every earlier change, as locking h would. h may be NULL. */
 int ops_lock_barrier(struct ops_call *o, struct handle *h) TALLY_MUST_CHECK;
 

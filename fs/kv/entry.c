@@ -157,7 +157,7 @@ static const struct handle *choose_handle(
 
 	if (best)
 		return best;
-	if (c->handle && !handle_is_displaced(c->handle))
+	if (c->handle)
 		return c->handle;
 	handle_each(h, n)
 	{

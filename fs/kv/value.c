@@ -829,16 +829,6 @@ static void value_refresh(
 
 /* --- opening and closing */
 
-static bool is_truncating(struct handle *h)
-{
-	bool is;
-
-	inode_lock(h->inode);
-	is = h->truncation == TRUNC_PENDING;
-	inode_unlock(h->inode);
-	return is;
-}
-
 static int value_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
@@ -855,12 +845,12 @@ static int value_release(struct fs *fs, struct caller *c, struct handle *h)
 	if (!handle_is_writable(h))
 		return 0;
 	entry_end_batching(n);
-	if (!is_truncating(h) && !entry_has_batch(n))
+	if (!handle_is_truncating(h) && !entry_has_batch(n))
 		return 0;
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	if (is_truncating(h) || entry_has_batch(n))
+	if (handle_is_truncating(h) || entry_has_batch(n))
 		err = writeback_commit(fs, c, n);
 	if (err && entry_has_batch(n))
 		writeback_discard(fs, n, err);

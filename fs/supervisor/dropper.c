@@ -25,6 +25,7 @@
 #include "base/mem.h"
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
+#include "fs/util/caller.h"
 
 enum {
 	WAIT_MS = 10000,
@@ -223,7 +224,7 @@ static bool dropper_is_running(void)
 	return poll(&(struct pollfd){.fd = state.socket}, 1, 0) < 1;
 }
 
-void dropper_wait(uint64_t ticket)
+void dropper_wait(const struct caller *c, uint64_t ticket)
 {
 	tally_msec until;
 
@@ -235,6 +236,7 @@ void dropper_wait(uint64_t ticket)
 
 		may_wait = state.shared->done < ticket &&
 			   dropper_is_running() &&
+			   !(c && caller_is_interrupted(c)) &&
 			   !fuse_session_exited(state.se) &&
 			   tally_clock_mono_ms() < until;
 		if (may_wait)

@@ -24,6 +24,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct caller;
 struct fuse_session;
 
 enum { DROPPER_PRUNE_MAX = 256 };
@@ -37,8 +38,9 @@ void dropper_start(struct fuse_session *se);
 uint64_t dropper_send(uint64_t id, uint64_t size);
 /* The same for channel_prune() of 1 to DROPPER_PRUNE_MAX node IDs. */
 uint64_t dropper_prune(const uint64_t *ids, size_t count);
-/* Wait for the drop with this ticket, which may be 0, within the limits above.
- * Any thread, with no lock held. */
-void dropper_wait(uint64_t ticket);
+/* Wait for the drop with this ticket, which may be 0, within the limits above,
+ * or until c, unless it is NULL, is interrupted. Any thread, with no lock held.
+ */
+void dropper_wait(const struct caller *c, uint64_t ticket);
 
 #endif

@@ -75,10 +75,9 @@ def send(fd, count, offset):
         return os.pread(copy.fileno(), os.sendfile(copy.fileno(), fd, offset, count), 0)
 
 
-def draw_call(rng, space, mark, local, has_just_locked):
+def draw_call(rng, space, mark, local):
     """Return the name of a valid call, and a function that makes it on a descriptor. `local` is
-    that descriptor's twin in a local directory. has_just_locked is true for its first call after
-    a lock that refreshes it."""
+    that descriptor's twin in a local directory."""
     flags, end = fcntl.fcntl(local, fcntl.F_GETFL), os.fstat(local).st_size
     position, count = os.lseek(local, 0, os.SEEK_CUR), draw_size(rng, space)
     offset = rng.choice((0, draw_size(rng, space), rng.randint(0, end), max(end - 100, 0)))
@@ -91,9 +90,8 @@ def draw_call(rng, space, mark, local, has_just_locked):
              (f"seek to {offset}", lambda fd: os.lseek(fd, offset, os.SEEK_SET), 1),
              ("fsync", os.fsync, 1)]
     if can_read(flags):
-        calls += [(f"pread {count} at {offset}", lambda fd: os.pread(fd, count, offset), 3)]
-    if can_read(flags) and has_just_locked:
-        calls += [(f"sendfile {count} at {offset}", lambda fd: send(fd, count, offset), 2)]
+        calls += [(f"pread {count} at {offset}", lambda fd: os.pread(fd, count, offset), 3),
+                  (f"sendfile {count} at {offset}", lambda fd: send(fd, count, offset), 2)]
     # The position after an append depends on the kernel's size; see SEMANTICS.md.
     if can_read(flags) and not flags & os.O_APPEND:
         calls += [(f"read {count} at {position}", lambda fd: os.read(fd, count), 2)]

@@ -57,7 +57,7 @@ class SharedFile:
                 for local, fd in pairs if replacements != self.replacements else ():
                     if fd != locked and not can_write(fcntl.fcntl(local, fcntl.F_GETFL)):
                         os.fsync(fd)  # or it would keep the old content
-                self.work(rng, pairs, open_pair, locked, replacements != self.replacements)
+                self.work(rng, pairs, open_pair)
                 if rng.random() < 0.2:
                     self.compare("read", get, self.twin, path)
                 if not is_reader and rng.random() < 0.1:
@@ -69,13 +69,12 @@ class SharedFile:
                 self.is_in_doubt = True  # before the lock is released
                 raise
 
-    def work(self, rng, pairs, open_pair, locked, was_replaced):
-        for number in range(rng.randint(1, 6)):
+    def work(self, rng, pairs, open_pair):
+        for _ in range(rng.randint(1, 6)):
             if rng.random() < 0.15:
                 pairs.append(open_pair())
             local, fd = rng.choice(pairs)
-            has_just_locked = number == 0 and (fd == locked or not was_replaced)
-            self.compare(*draw_call(rng, self.space, self.tenant, local, has_just_locked), local, fd)
+            self.compare(*draw_call(rng, self.space, self.tenant, local), local, fd)
 
 
 def run_jobs(rng, shared, seconds, may_fail):

@@ -122,7 +122,6 @@ class Trees:
         self.hosts, self.host = hosts, hosts[0]
         self.saved_revision = None
         self.locked = None  # the Handle that has the lock, and the call that took it
-        self.just_locked = None  # that Handle, during the next step
         self.shares_files = False
         self.new_names = collections.deque("a", maxlen=3)  # from renames and links
         self.local.mkdir()
@@ -228,7 +227,7 @@ class Trees:
         if not self.handles:
             return
         h = self.random.choice(self.handles)
-        name, call = draw_call(self.random, self.space, self.tenant, h.fds[0], h is self.just_locked)
+        name, call = draw_call(self.random, self.space, self.tenant, h.fds[0])
         if self.random.random() < 0.05:
             name, call = "fchmod", lambda fd: os.fchmod(fd, 0o640)
         if sum(each.inode == h.inode for each in self.handles) > 1:
@@ -305,7 +304,6 @@ class Trees:
 
     def change_host(self):
         self.end_turn()
-        self.just_locked = None
         self.host = self.random.choice(self.hosts)
         print("turn of", self.host.mount)
         # Hosts do not share a removed file.
@@ -318,7 +316,6 @@ class Trees:
         operation = fcntl.LOCK_EX if can_write(handle.flags) else fcntl.LOCK_SH
         self.both(lock.__name__, lambda fd: lock(fd, operation), handle.fds)
         self.locked, handle.may_keep_old_content = (handle, lock), False
-        self.just_locked = handle
 
     def save_or_revert(self):
         """Remember the present state, or return to the remembered one."""
@@ -361,8 +358,6 @@ class Trees:
                 self.change_host()
         action, = self.random.choices(list(weights), weights.values())
         action()
-        if action != self.change_host:
-            self.just_locked = None
 
     def compare(self):
         """Close all files, and return the number of entries."""

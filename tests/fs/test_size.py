@@ -3,18 +3,25 @@
 fs/core/kernel_attr.h has their causes."""
 import fcntl
 import os
+import signal
 import uuid
 
 import pytest
 from drawn import send
 
-from tallytest import wait_for
-from tallytest.files import APPEND, assert_same, fork, get, is_running, opened, outcome, put
+from tallytest import run
+from tallytest.files import APPEND, assert_same, fork, get, is_running, opened, put
 
 
 def repeat(call, *arguments):
     while True:
         call(*arguments)
+
+
+def find_dropper(mount):
+    """It is no child of the mount's processes, but has their command line."""
+    pids = run("pgrep", "-f", f"tallyfs .*{mount}( |$)").out.split()
+    return next(int(pid) for pid in pids if get(f"/proc/{pid}/comm") == b"page-dropper\n")
 
 
 @pytest.fixture
@@ -36,11 +43,13 @@ LOCKS = {"flock": lambda fd, path: fcntl.flock(fd, fcntl.LOCK_EX),
 
 @pytest.mark.parametrize("lock", LOCKS)
 @pytest.mark.parametrize("change", [APPEND, os.O_WRONLY, os.O_WRONLY | os.O_TRUNC])
-def test_calls_that_do_not_request_the_size_have_it(here, there, name, lock, change):
+@pytest.mark.parametrize("turns", [1, 2])
+def test_calls_that_do_not_request_the_size_have_it(here, there, name, lock, change, turns):
     with opened(f"{here}/{name}", os.O_RDWR | os.O_APPEND) as fd:
         send(fd, 9999, 0)
-        put(f"{there}/{name}", os.urandom(1500), change)
-        want = get(f"{there}/{name}")
+        for mount, size in [(there, 1500), (here, 1700)][:turns]:
+            put(f"{mount}/{name}", os.urandom(size), change)
+        want = get(f"{mount}/{name}")
         LOCKS[lock](fd, f"{here}/{name}.lock")
         assert_same(send(fd, 9999, 0), want)
         os.write(fd, b"record")
@@ -104,35 +113,36 @@ def test_a_reader_from_before_a_replacement_does_not_disturb_the_holder(here, th
     assert is_running(reader)
 
 
-@pytest.mark.parametrize("size", [300, 9000])
-def test_a_reader_of_replaced_content_yields_to_one_that_locks(here, there, name, size):
-    def read_on():
-        os.close(fd)
-        while True:
-            outcome(os.lseek, reader, 0, os.SEEK_END)
-            outcome(os.pread, reader, 9999, 0)
-
-    old, new = get(f"{here}/{name}"), os.urandom(size)
-    reader, fd = (os.open(f"{here}/{name}", os.O_RDONLY) for _ in range(2))
-    other = fork(read_on)
-    put(f"{there}/{name}", new)
-    fcntl.flock(fd, fcntl.LOCK_SH)
-    for _ in range(200):
-        assert os.lseek(fd, 0, os.SEEK_END) == size
-        assert_same(os.pread(fd, 9999, 0), new)
-        assert_same(send(fd, 9999, 0), new)
-    assert outcome(os.pread, reader, 9999, 0) == ("ESTALE" if name.startswith("blobs") else old)
-    os.close(fd)
-    wait_for(lambda: outcome(os.pread, reader, 9999, 0) == old, "the old content")
-    assert is_running(other)
+def test_a_lock_leaves_other_readers_the_replaced_content(here, there, name):
+    """As when a script is deployed while it waits for a lock on itself."""
+    old = get(f"{here}/{name}")
+    script, lock = (os.open(f"{here}/{name}", os.O_RDONLY) for _ in range(2))
+    put(f"{there}/{name}", b"new")
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    assert [os.pread(fd, 9999, 0) for fd in (script, lock, script)] == [old, b"new", old]
 
 
-def test_sendfile_ends_where_a_locked_file_was_cut(here, there, name):
-    for _ in range(10):
+def test_a_stuck_drop_does_not_hold_up_locks(here, there, name):
+    """A drop waits for each read of its file. A grant that waited too could cost the lease."""
+    with opened(f"{here}/{name}", os.O_RDONLY) as fd, opened(f"{here}/{name}", os.O_RDWR):
+        os.read(fd, 1)
+        put(f"{there}/{name}", b"more", APPEND)
+        dropper = find_dropper(here)
+        os.kill(dropper, signal.SIGSTOP)
+        try:
+            run("timeout", 8, "flock", f"{here}/{name}.lock", "true")
+        finally:
+            os.kill(dropper, signal.SIGCONT)
+        assert os.lseek(fd, 0, os.SEEK_END) == 1004
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+def test_sendfile_ends_where_a_locked_file_was_cut(here, there, name, lock):
+    for number in range(5):
         put(f"{here}/{name}", os.urandom(20000))
         with opened(f"{here}/{name}", os.O_RDONLY) as fd:
             os.truncate(f"{there}/{name}", 5000)
-            fcntl.flock(fd, fcntl.LOCK_SH)
+            LOCKS[lock](fd, f"{here}/{name}.{number}")
             assert_same(send(fd, 1 << 20, 0), get(f"{there}/{name}"))
 
 
