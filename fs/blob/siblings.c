@@ -13,6 +13,21 @@ struct use {
 	bool is_change;
 };
 
+/* The I/O lock is held. */
+static bool may_reader_commit(struct inode *n)
+{
+	const struct blob *b = blob_of(n);
+
+	if (!b->is_replacement)
+		return true;
+	/* As in keys/, an O_TRUNC waits for the first write. */
+	if (!b->size)
+		return false;
+	/* This publishes half of a replacement, but the holder of a lock must
+	 * see its own writes. */
+	return writeback_is_fenced(n);
+}
+
 static void commit_sibling(struct inode *n, void *arg)
 {
 	const struct use *u = arg;
@@ -20,10 +35,7 @@ static void commit_sibling(struct inode *n, void *arg)
 	if (!writeback_has_changes(u->fs, n) || inode_begin_io(u->c, n))
 		return;
 	u->c->has_attr = false; /* they are about to change */
-	/* A reader must not publish half of a replacement. Under a lock, other
-	 * hosts are not looking, and the holder must see its own writes. */
-	if (u->is_change || !blob_of(n)->is_replacement ||
-	    writeback_is_fenced(n)) {
+	if (u->is_change || may_reader_commit(n)) {
 		if (writeback_commit(u->fs, u->c, n))
 			u->c->msg.text[0] = '\0';
 	}

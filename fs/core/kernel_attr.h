@@ -19,7 +19,7 @@
  *    reader of an earlier generation (kv/entry.c).
  * 5. A call that changes a file refreshes its other views and siblings before
  *    it returns. Otherwise an unrelated lock would, and cancel a reply that the
- *    holder is awaiting.
+ *    holder is awaiting. For a blob, that call may be the close.
  *
  * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
  * copy without a request. For them, a lock raises the size of its own file and

@@ -478,12 +478,10 @@ static void ops_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 	(void)id;
 	if (h->ops->flush && handle_is_writable(h)) {
-		const bool truncates = handle_is_truncating(h);
-
 		ops_fence_close(&o, h);
 		err = h->ops->flush(o.fs, &o.c, h, fi->lock_owner);
 		o.is_reported = err && h->ops->reports_errors;
-		if (truncates && !handle_is_truncating(h))
+		if (!err && !handle_is_truncating(h))
 			ops_refresh_siblings(&o, h->inode, h->view);
 	}
 	unlock_err = ops_lock_flush(&o, h, fi->lock_owner);
@@ -509,6 +507,8 @@ static void ops_fsync(
 	if (!err)
 		err = handle_check(&o.c, h, true);
 	handle_record_result(h, NULL, err);
+	if (!err && handle_is_writable(h))
+		ops_refresh_siblings(&o, h->inode, h->view);
 	/* This is `sync FILE`. A writer's fsync(2) is spared the request. */
 	if (!err && !handle_is_writable(h))
 		err = ops_lock_barrier(&o, h);

@@ -9,6 +9,7 @@
 
 #include "fs/core/barrier.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 
 enum {
@@ -23,6 +24,7 @@ struct refresh {
 	struct caller caller; /* is copied for each file */
 	tally_msec until_ms;
 	unsigned needless_requests;
+	bool skips_readers; /* siblings that have no writer */
 };
 
 static bool on_is_late(void *arg)
@@ -99,13 +101,20 @@ void ops_refresh_files(
 static void refresh_views(struct refresh *r, struct inode *n, uint64_t views)
 {
 	struct caller c = r->caller;
+	struct inode_stat unused = {0};
 
 	inode_lock(n);
 	views &= handle_present_views(n);
-	n->kernel.outdated_views |= views;
+	if (r->skips_readers && !handle_find_writer(n))
+		views = 0;
 	inode_unlock(n);
-	if (views)
-		entry_revalidate(r->fs, &c, n);
+	if (!views)
+		return;
+	entry_revalidate(r->fs, &c, n);
+	/* This also finds a change that is still in a sibling's buffer. */
+	if (n->ops->getattr(r->fs, &c, n, &unused))
+		return;
+	c.has_attr = true;
 	for (; views; views >>= 1, c.view++) {
 		if (views & 1)
 			kernel_attr_refresh_other(r->fs, &c, n);
@@ -126,5 +135,9 @@ void ops_refresh_siblings(struct ops_call *o, struct inode *n, unsigned view)
 	refresh_init(&r, o->fs, o->c.uid, o->c.gid);
 	if (n->last_view)
 		refresh_views(&r, n, ~(UINT64_C(1) << view));
+	/* A refresh commits a blob's buffer. Do not make every line of a log
+	 * wait for that because tail(1) follows it. */
+	if (!o->c.fence.session && !o->c.fence.job)
+		r.skips_readers = writeback_has_changes(o->fs, n);
 	inode_each_other(o->fs->inodes, n, on_sibling, &r);
 }

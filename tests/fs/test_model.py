@@ -235,6 +235,10 @@ class Trees:
         if h.may_keep_old_content:
             self.both("fsync", os.fsync, h.fds)
             h.may_keep_old_content = False
+        if name.startswith("sendfile") and self.space == "blobs" and not self.locked:
+            for other in self.handles:  # see SEMANTICS.md
+                if other is not h and other.inode == h.inode and can_write(other.flags):
+                    self.both("fsync", os.fsync, other.fds)
         self.both(name, call, h.fds)
 
     def use_name(self):

@@ -64,7 +64,9 @@ def test_a_lock_does_not_begin_to_read_a_version(here, there, name):
         assert os.pread(fd, 99, 2) == b"23456789"
 
 
-def test_an_earlier_descriptor_does_not_publish_a_truncation(here, there, name):
+@pytest.mark.parametrize("lock", ["mkdir", "lock_file"])
+def test_an_earlier_descriptor_does_not_publish_a_truncation(here, there, name, lock):
+    LOCKS[lock](None, f"{here}/{name}.lock")
     with opened(f"{here}/{name}", os.O_RDWR) as earlier:
         put(f"{there}/{name}", b"precious")
         with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
@@ -72,6 +74,18 @@ def test_an_earlier_descriptor_does_not_publish_a_truncation(here, there, name):
             os.read(earlier, 1)
             there.catch_up()
             assert get(f"{there}/{name}") == b"precious"
+
+
+def test_a_follower_of_a_replaced_log_does_not_make_each_line_a_commit(here, there):
+    name = f"blobs/{uuid.uuid4()}"
+    put(f"{here}/{name}", b"old")
+    with opened(f"{here}/{name}", APPEND) as log:
+        put(f"{there}/{name}", b"new")
+        follower = os.open(f"{here}/{name}", os.O_RDONLY)
+        for _ in range(100):
+            os.write(log, b".")
+    assert send(follower, 9999, 0) == b"new" + b"." * 100
+    assert int(os.getxattr(f"{here}/{name}", "user.tally.version")) < 20
 
 
 def test_a_file_has_shrunk_and_grown_since_its_pages_were_read(here, there, name):
