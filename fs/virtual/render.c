@@ -638,13 +638,12 @@ static struct shared_buf *render_last(
 	return NULL;
 }
 
-/* Return true for a report that any write through this mount can change. */
+/* Return true for JSON that any write through this mount can change. */
 static bool render_follows_writes(const struct tree_row *row)
 {
-	if (row->age_ms > RENDER_DOC_MS)
+	if (row->age_ms > RENDER_DOC_MS || !strstr(row->path, ".json"))
 		return false;
-	return row->render == TREE_REPORT ||
-	       (row->render == TREE_ROUTE && strstr(row->path, ".json"));
+	return row->render == TREE_REPORT || row->render == TREE_ROUTE;
 }
 
 /* Archivers copy as many bytes as a stat(2) before the open has reported. Pad a

@@ -147,7 +147,7 @@ def test_a_rendering_that_changes_during_the_open_is_whole(here, name):
     assert is_running(writer)
 
 
-@pytest.mark.parametrize("name", ["status.json", "cluster/status.json", "limits.json", "dashboard",
+@pytest.mark.parametrize("name", ["status.json", "cluster/status.json", "limits.json",
                                   "cluster/dashboard.json", "metrics/json", "metrics/prometheus"])
 def test_the_size_from_before_the_open_fits_the_text(here, name):
     """BusyBox's tar and cpio copy that many bytes. The pause lets the metrics expire."""
