@@ -378,8 +378,10 @@ static int settle(struct fs *fs, struct caller *c, struct handle *h)
 
 static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
 {
-	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
+	int err = writeback_sync_sibling(fs, c, h->inode);
 
+	if (!err)
+		err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 	if (err)
 		return err;
 	err = settle(fs, c, h);
@@ -663,21 +665,6 @@ static int blob_truncate(
 
 /* --- reading */
 
-/* Apply the edits to the newest version, unless that may contain them already.
- */
-static int update_pending(struct fs *fs, struct caller *c, struct inode *n)
-{
-	struct blob *b = blob_of(n);
-	const uint64_t grants = fs->grants;
-	const bool is_empty = b->edits.truncates && !b->edits.truncated_size;
-	int err = b->commit_id[0] || is_empty ? 0 : commit_rebase(fs, c, n);
-
-	inode_lock(n);
-	b->grants = err ? b->grants : grants;
-	inode_unlock(n);
-	return err;
-}
-
 /* Return true if the attributes of an open blob without changes show a newer
  * version than its base. n->lock is held. */
 static bool has_outdated_base(const struct inode *n, const struct blob *b)
@@ -702,9 +689,7 @@ static int load_if_changed(struct fs *fs, struct caller *c, struct inode *n)
 	return 0;
 }
 
-/* Load a newer version if a lock demands it, or if the attributes show one. A
- * lock on any file can protect this one. */
-static int update(
+int blob_update(
     struct fs *fs, struct caller *c, struct inode *n, bool compares_attr)
 {
 	struct blob *b = blob_of(n);
@@ -721,7 +706,7 @@ static int update(
 	if (err)
 		return err;
 	if (b->is_dirty && is_locked)
-		err = update_pending(fs, c, n);
+		err = commit_update_base(fs, c, n);
 	else
 		err = load_if_changed(fs, c, n);
 	inode_end_io(n);
@@ -770,20 +755,50 @@ static void describe_content(
 		attr->ctime_ns = MAX(attr->ctime_ns, b->mtime_ns);
 }
 
+/* Describe n by the buffer of its sibling, and end the read of that. */
+static int describe_sibling(struct fs *fs, struct caller *c, struct inode *n,
+    struct inode *sibling, struct inode_stat *out)
+{
+	const uint64_t size = blob_of(sibling)->size;
+	const int64_t mtime_ns = blob_of(sibling)->mtime_ns;
+	struct pages *pages = &blob_of(n)->pages;
+	struct tally_attr attr;
+	bool is_safe;
+	int err;
+
+	inode_lock(n);
+	is_safe = pages_admit(n, pages, size) || size <= n->kernel.size;
+	inode_unlock(n);
+	if (!is_safe)
+		pages_grow(n, pages, size);
+	siblings_end_read(fs, sibling);
+	pages_wait(c, n, pages);
+	err = entry_get_attr(fs, c, n, &attr);
+	if (err)
+		return err;
+	attr.size = size;
+	attr.mtime_ns = mtime_ns;
+	attr.ctime_ns = MAX(attr.ctime_ns, mtime_ns);
+	entry_stat(fs, n, &attr, false, out);
+	return 0;
+}
+
 static int blob_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
 	bool is_safe = true, may_cache;
 	struct tally_attr attr;
+	struct inode *sibling;
 	struct blob *b;
-	int err;
+	int err = siblings_begin_read(fs, c, n, NULL, &sibling);
 
-	if (!entry_get_kept(c, n, &attr))
-		siblings_before_read(fs, c, n);
-	err = entry_get_attr(fs, c, n, &attr);
+	if (sibling)
+		return describe_sibling(fs, c, n, sibling, out);
+	if (!err)
+		err = entry_get_attr(fs, c, n, &attr);
 	if (err)
 		return err;
-	err = n->opens ? update(fs, c, n, true) : 0;
+	err = n->opens ? blob_update(fs, c, n, true) : 0;
 	if (err && err != TALLY_ESTALE)
 		return err;
 	if (entry_get_kept(c, n, &attr)) {
@@ -850,12 +865,13 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	return err;
 }
 
-/* The I/O lock is held. */
-static int read_pending(struct caller *c, struct handle *h, uint64_t offset,
-    size_t len, struct file_data *out)
+/* Read the buffer of n, which is h's inode or a sibling. Its I/O lock is held.
+ */
+static int read_pending(struct caller *c, struct handle *h, struct inode *n,
+    uint64_t offset, size_t len, struct file_data *out)
 {
 	const struct blob_file *f = h->data;
-	struct pending *d = blob_of(h->inode)->pending;
+	struct pending *d = blob_of(n)->pending;
 	struct blob_list list;
 
 	/* The pending upload would fetch whole chunks. */
@@ -864,13 +880,13 @@ static int read_pending(struct caller *c, struct handle *h, uint64_t offset,
 	return pending_read(d, c, offset, len, &out->buf);
 }
 
-static int read_once(struct fs *fs, struct caller *c, struct handle *h,
+static int read_own(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
 	bool uses_pending;
-	int err = update(fs, c, n, false);
+	int err = blob_update(fs, c, n, false);
 
 	if (h->uses_pages)
 		pages_begin_read(n, &b->pages);
@@ -885,7 +901,7 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 			return err;
 		uses_pending = b->pending != NULL;
 		if (uses_pending)
-			err = read_pending(c, h, offset, len, out);
+			err = read_pending(c, h, n, offset, len, out);
 		inode_end_io(n);
 	}
 	if (!err && !uses_pending)
@@ -895,14 +911,28 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	return err;
 }
 
+static int read_once(struct fs *fs, struct caller *c, struct handle *h,
+    uint64_t offset, size_t len, struct file_data *out)
+{
+	struct blob *b = blob_of(h->inode);
+	struct inode *sibling;
+	int err = siblings_begin_read(fs, c, h->inode, h, &sibling);
+
+	if (!sibling)
+		return err ? err : read_own(fs, c, h, offset, len, out);
+	if (h->uses_pages)
+		pages_begin_read(h->inode, &b->pages);
+	b->paged_generation = 0;
+	err = read_pending(c, h, sibling, offset, len, out);
+	siblings_end_read(fs, sibling);
+	return err;
+}
+
 static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
-	int err;
+	int err = read_once(fs, c, h, offset, len, out);
 
-	if (!h->uses_pages) /* otherwise a GETATTR has preceded it */
-		siblings_before_read(fs, c, h->inode);
-	err = read_once(fs, c, h, offset, len, out);
 	if (err != TALLY_EACCES)
 		return err;
 	err = blob_renew_grants(fs, c, h->inode);
@@ -1133,6 +1163,8 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	struct reader *reader;
 	int err = entry_open(fs, c, h);
 
+	if (!err && (h->flags & O_TRUNC))
+		siblings_before_change(fs, c, n);
 	if (!err)
 		err = inode_begin_io_or(c, n,
 		    handle_is_writable(h) ? TALLY_ENOQUORUM : TALLY_EAGAIN);

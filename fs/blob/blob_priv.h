@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The state of a blob's inode. Except for blob_of(), the functions require the
- * inode's I/O lock.
+ * The state of a blob's inode. Except for blob_of() and blob_update(), the
+ * functions require the inode's I/O lock.
  */
 #ifndef TALLY_FS_BLOB_BLOB_PRIV_H
 #define TALLY_FS_BLOB_BLOB_PRIV_H
@@ -50,6 +50,10 @@ struct blob *blob_of(struct inode *n);
 /* Get a reference to the current chunk list. TALLY_ESTALE if n is removed. */
 int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
     enum verify verify, struct shared_buf **out) TALLY_MUST_CHECK;
+/* Load a newer version if a lock demands it, or if compares_attr and the
+ * attributes show one. A lock on any file can protect this one. */
+int blob_update(struct fs *fs, struct caller *c, struct inode *n,
+    bool compares_attr) TALLY_MUST_CHECK;
 /* Make new the base, taking over the reference to it. */
 void blob_set_base(
     struct inode *n, struct shared_buf *new, bool has_new_content);
@@ -68,6 +72,9 @@ int blob_renew_grants(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Apply the edits to the newest version, which becomes the base. */
 int commit_rebase(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* The same for a reader, unless that version may contain the edits already. */
+int commit_update_base(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Recover from an error for which pending_lacks_base() holds: renew the grants,
  * and leave a base that another client has replaced. */

@@ -47,6 +47,19 @@ int commit_rebase(struct fs *fs, struct caller *c, struct inode *n)
 	return 0;
 }
 
+int commit_update_base(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	const uint64_t grants = fs->grants;
+	const bool is_empty = b->edits.truncates && !b->edits.truncated_size;
+	int err = b->commit_id[0] || is_empty ? 0 : commit_rebase(fs, c, n);
+
+	inode_lock(n);
+	b->grants = err ? b->grants : grants;
+	inode_unlock(n);
+	return err;
+}
+
 int blob_renew_grants(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct shared_buf *list = NULL;

@@ -1,19 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A descriptor that was opened before another host replaced a blob has an
- * inode, and so a write buffer, of its own (core/inode.h). Such siblings share
- * their writes through the store: using one commits the others, and each commit
- * is a barrier. Any thread.
+ * A descriptor that was opened before another host replaced a blob has an inode
+ * of its own (core/inode.h). Such siblings behave as if they had one buffer:
+ *
+ * 1. A change first commits the other siblings, so only one of them has writes.
+ * 2. The others read from its buffer, without committing it.
+ * 3. A commit is a barrier, after which they load the stored version.
+ *
+ * Any thread. Only siblings_after_commit() is called with an I/O lock.
  */
 #ifndef TALLY_FS_BLOB_SIBLINGS_H
 #define TALLY_FS_BLOB_SIBLINGS_H
 
 #include "fs/core/inode.h"
 
-/* Call these before using n, without an I/O lock. A sibling that cannot be
- * committed reports that through its own descriptors. */
-void siblings_before_read(
-    struct fs *fs, struct caller *c, const struct inode *n);
+/* Find the sibling whose buffer has the content of n for the reader h, or if h
+ * is NULL for c's GETATTR. *out is NULL if there is none, or on failure;
+ * otherwise it holds a reference and the I/O lock until siblings_end_read().
+ * Fails if the buffer's base cannot be updated. */
+int siblings_begin_read(struct fs *fs, struct caller *c, struct inode *n,
+    const struct handle *h, struct inode **out) TALLY_MUST_CHECK;
+void siblings_end_read(struct fs *fs, struct inode *sibling);
+
+/* Call this before changing n. A sibling that cannot be committed reports that
+ * through its own descriptors. */
 void siblings_before_change(
     struct fs *fs, struct caller *c, const struct inode *n);
 /* Call this after storing n at revision. */

@@ -98,6 +98,7 @@ struct inode_kernel {
 	unsigned view;
 	_Atomic uint64_t revision; /* of that reply; 0 = taken back */
 	_Atomic unsigned recalls;
+	_Atomic unsigned sibling_writes;
 	bool is_lent;
 	tally_msec settled_ms; /* no loan until then */
 

@@ -94,6 +94,10 @@ int kernel_attr_recall(struct fs *fs, struct inode *n)
 
 static void recall_sibling(struct inode *n, void *fs)
 {
+	inode_lock(n);
+	n->kernel.outdated_views = UINT64_MAX;
+	n->kernel.sibling_writes++;
+	inode_unlock(n);
 	(void)recall(fs, n, UINT64_MAX);
 }
 
@@ -155,6 +159,7 @@ void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n)
 void kernel_attr_refresh_other(struct fs *fs, struct caller *c, struct inode *n)
 {
 	for (int i = 0; i < REFRESH_ATTEMPTS && is_outdated(n, c->view); i++) {
+		const unsigned writes = n->kernel.sibling_writes;
 		struct inode_stat s = {0};
 		struct tally_attr attr;
 
@@ -163,6 +168,7 @@ void kernel_attr_refresh_other(struct fs *fs, struct caller *c, struct inode *n)
 			break;
 		inode_lock(n);
 		if (n->attr.last.revision == attr.revision &&
+		    n->kernel.sibling_writes == writes &&
 		    is_outdated(n, c->view) &&
 		    (handle_present_views(n) >> c->view & 1))
 			send_drop(n, c->view, &s.st);

@@ -19,7 +19,7 @@
  *    reader of an earlier generation (kv/entry.c).
  * 5. A call that changes a file refreshes its other views and siblings before
  *    it returns. Otherwise an unrelated lock would, and cancel a reply that the
- *    holder is awaiting. For a blob, that call may be the close.
+ *    holder is awaiting.
  *
  * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
  * copy without a request. For them, a lock raises the size of its own file and
@@ -44,7 +44,8 @@ void kernel_attr_set_paged(struct inode *n);
 /* End n's loan, if it has one. Does not block. Returns 0 or -errno, which is
  * -ENOENT if the kernel does not know n yet. */
 int kernel_attr_recall(struct fs *fs, struct inode *n);
-/* After a write to n, do that for its siblings (inode.h). */
+/* After a write to n, do that for its siblings (inode.h), and record that
+ * they need a refresh. */
 void kernel_attr_after_write(struct fs *fs, const struct inode *n);
 /* The same for an open file at a barrier. */
 void kernel_attr_expire(struct fs *fs, struct inode *n);

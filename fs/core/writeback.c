@@ -202,7 +202,7 @@ int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
+static int sync_inode(struct fs *fs, struct caller *c, struct inode *n)
 {
 	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
 
@@ -211,6 +211,49 @@ int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
 	err = writeback_commit(fs, c, n);
 	inode_end_io(n);
 	return err;
+}
+
+struct search {
+	struct fs *fs;
+	struct inode *found;
+};
+
+static void on_sibling(struct inode *n, void *arg)
+{
+	struct search *s = arg;
+
+	if (!s->found && writeback_has_changes(s->fs, n))
+		s->found = inode_ref(s->fs->inodes, n);
+}
+
+struct inode *writeback_find_sibling(struct fs *fs, const struct inode *n)
+{
+	struct search s = {.fs = fs};
+
+	if (!n->is_pending)
+		inode_each_other(fs->inodes, n, on_sibling, &s);
+	return s.found;
+}
+
+int writeback_sync_sibling(
+    struct fs *fs, struct caller *c, const struct inode *n)
+{
+	struct inode *sibling = writeback_find_sibling(fs, n);
+	int err;
+
+	if (!sibling)
+		return 0;
+	c->has_attr = false; /* they are about to change */
+	err = sync_inode(fs, c, sibling);
+	inode_put(fs->inodes, sibling);
+	return err;
+}
+
+int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const int err = writeback_sync_sibling(fs, c, n);
+
+	return err ? err : sync_inode(fs, c, n);
 }
 
 typedef bool select_fn(const struct inode *n, const void *arg);
@@ -339,11 +382,6 @@ bool writeback_has_changes(struct fs *fs, const struct inode *n)
 	has_changes = n->deferred.since_ms != 0;
 	(void)pthread_mutex_unlock(&fs->writeback->lock);
 	return has_changes;
-}
-
-bool writeback_is_fenced(const struct inode *n)
-{
-	return n->deferred.session || n->deferred.job;
 }
 
 static void commit_due(struct writeback *w, tally_msec due_ms)

@@ -404,9 +404,7 @@ int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
 	err = do_write(o, h, w);
 	handle_record_result(h, w, err);
 	kernel_attr_after_write(o->fs, h->inode);
-	/* That would store half of a blob's replacement, so its close does it.
-	 */
-	if (!err && !w->is_mapping && !handle_is_truncating(h))
+	if (!err && !w->is_mapping)
 		ops_refresh_siblings(o, h->inode, h->view);
 	return err;
 }

@@ -24,7 +24,7 @@ struct refresh {
 	struct caller caller; /* is copied for each file */
 	tally_msec until_ms;
 	unsigned needless_requests;
-	bool skips_readers; /* siblings that have no writer */
+	bool is_buffered; /* the daemon does not have the change yet */
 };
 
 static bool on_is_late(void *arg)
@@ -105,13 +105,13 @@ static void refresh_views(struct refresh *r, struct inode *n, uint64_t views)
 
 	inode_lock(n);
 	views &= handle_present_views(n);
-	if (r->skips_readers && !handle_find_writer(n))
-		views = 0;
 	inode_unlock(n);
 	if (!views)
 		return;
-	entry_revalidate(r->fs, &c, n);
-	/* This also finds a change that is still in a sibling's buffer. */
+	if (r->is_buffered)
+		c.has_attr = true;
+	else
+		entry_revalidate(r->fs, &c, n);
 	if (n->ops->getattr(r->fs, &c, n, &unused))
 		return;
 	c.has_attr = true;
@@ -135,9 +135,6 @@ void ops_refresh_siblings(struct ops_call *o, struct inode *n, unsigned view)
 	refresh_init(&r, o->fs, o->c.uid, o->c.gid);
 	if (n->last_view)
 		refresh_views(&r, n, ~(UINT64_C(1) << view));
-	/* A refresh commits a blob's buffer. Do not make every line of a log
-	 * wait for that because tail(1) follows it. */
-	if (!o->c.fence.session && !o->c.fence.job)
-		r.skips_readers = writeback_has_changes(o->fs, n);
+	r.is_buffered = writeback_has_changes(o->fs, n);
 	inode_each_other(o->fs->inodes, n, on_sibling, &r);
 }

@@ -230,15 +230,12 @@ class Trees:
         name, call = draw_call(self.random, self.space, self.tenant, h.fds[0])
         if self.random.random() < 0.05:
             name, call = "fchmod", lambda fd: os.fchmod(fd, 0o640)
-        if sum(each.inode == h.inode for each in self.handles) > 1:
+        sees_truncations = self.space == "blobs" and can_write(h.flags)
+        if sum(each.inode == h.inode for each in self.handles) > 1 and not sees_truncations:
             self.store_truncations()
         if h.may_keep_old_content:
             self.both("fsync", os.fsync, h.fds)
             h.may_keep_old_content = False
-        if name.startswith("sendfile") and self.space == "blobs" and not self.locked:
-            for other in self.handles:  # see SEMANTICS.md
-                if other is not h and other.inode == h.inode and can_write(other.flags):
-                    self.both("fsync", os.fsync, other.fds)
         self.both(name, call, h.fds)
 
     def use_name(self):

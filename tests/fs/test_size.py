@@ -76,16 +76,49 @@ def test_an_earlier_descriptor_does_not_publish_a_truncation(here, there, name, 
             assert get(f"{there}/{name}") == b"precious"
 
 
-def test_a_follower_of_a_replaced_log_does_not_make_each_line_a_commit(here, there):
+@pytest.mark.parametrize("lock", LOCKS)
+def test_an_earlier_descriptor_reads_half_of_an_overwrite_without_publishing_it(here, there, lock):
+    name = f"blobs/{uuid.uuid4()}"
+    put(f"{here}/{name}", b"old")
+    with opened(f"{here}/{name}", os.O_RDWR) as earlier:
+        put(f"{there}/{name}", b"precious")
+        LOCKS[lock](earlier, f"{here}/{name}.lock")
+        with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC) as later:
+            for count in range(1, 4):
+                os.write(later, b"part")
+                assert send(earlier, 99, 0) == os.pread(earlier, 99, 0) == b"part" * count
+                assert os.lseek(earlier, 0, os.SEEK_END) == 4 * count
+                assert get(f"{there}/{name}") == b"precious"
+
+
+@pytest.mark.parametrize("flags", [os.O_RDONLY, os.O_RDWR])
+@pytest.mark.parametrize("lock", ["mkdir", "lock_file"])
+def test_a_follower_of_a_replaced_log_does_not_make_each_line_a_commit(here, there, lock, flags):
     name = f"blobs/{uuid.uuid4()}"
     put(f"{here}/{name}", b"old")
     with opened(f"{here}/{name}", APPEND) as log:
         put(f"{there}/{name}", b"new")
-        follower = os.open(f"{here}/{name}", os.O_RDONLY)
-        for _ in range(100):
+        LOCKS[lock](None, f"{here}/{name}.lock")
+        follower = os.open(f"{here}/{name}", flags)
+        for count in range(1, 101):
             os.write(log, b".")
-    assert send(follower, 9999, 0) == b"new" + b"." * 100
+            assert send(follower, 9999, 0) == os.pread(follower, 9999, 0) == b"new" + b"." * count
     assert int(os.getxattr(f"{here}/{name}", "user.tally.version")) < 20
+
+
+@pytest.mark.parametrize("publish", ["fsync", "rename", "link"])
+def test_publishing_a_file_includes_the_writes_of_an_earlier_descriptor(here, there, name, publish):
+    with opened(f"{here}/{name}", APPEND) as earlier:
+        put(f"{there}/{name}", b"new")
+        with opened(f"{here}/{name}", os.O_RDWR) as later:
+            os.write(earlier, b"er")
+            if publish == "fsync":
+                os.fsync(later)
+            else:
+                getattr(os, publish)(f"{here}/{name}", f"{here}/{name}.2")
+                name += ".2"
+            there.catch_up()
+            assert get(f"{there}/{name}") == b"newer"
 
 
 def test_a_file_has_shrunk_and_grown_since_its_pages_were_read(here, there, name):
