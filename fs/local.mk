@@ -7,6 +7,7 @@ libfs_a_SOURCES = \
 	fs/blob/commit.c \
 	fs/blob/edits.c \
 	fs/blob/edits.h \
+	fs/blob/getattr.c \
 	fs/blob/incomplete.c \
 	fs/blob/incomplete.h \
 	fs/blob/pages.c \

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The state of a blob's inode. Except for blob_of() and blob_update(), the
- * functions require the inode's I/O lock.
+ * The state of a blob's inode.
  */
 #ifndef TALLY_FS_BLOB_BLOB_PRIV_H
 #define TALLY_FS_BLOB_BLOB_PRIV_H
@@ -43,17 +42,24 @@ struct blob {
 	tally_msec sent_ms;            /* its first attempt */
 };
 
-/* --- blob.c */
+/* --- blob.c and getattr.c; these take the locks that they need */
 
 /* Return the state of n, creating it if necessary. */
 struct blob *blob_of(struct inode *n);
-/* Get a reference to the current chunk list. TALLY_ESTALE if n is removed. */
-int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
-    enum verify verify, struct shared_buf **out) TALLY_MUST_CHECK;
+unsigned blob_count_writers(struct inode *n);
 /* Load a newer version if a lock demands it, or if compares_attr and the
  * attributes show one. A lock on any file can protect this one. */
 int blob_update(struct fs *fs, struct caller *c, struct inode *n,
     bool compares_attr) TALLY_MUST_CHECK;
+/* See inode_ops.getattr. */
+int blob_getattr(struct fs *fs, struct caller *c, struct inode *n,
+    struct inode_stat *out) TALLY_MUST_CHECK;
+
+/* --- blob.c, with the I/O lock held */
+
+/* Get a reference to the current chunk list. TALLY_ESTALE if n is removed. */
+int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
+    enum verify verify, struct shared_buf **out) TALLY_MUST_CHECK;
 /* Make new the base, taking over the reference to it. */
 void blob_set_base(
     struct inode *n, struct shared_buf *new, bool has_new_content);
@@ -63,7 +69,7 @@ int blob_set_base_to_list(struct inode *n, const struct blob_list *list,
 /* Record that the pending upload has changed, or that it equals the base. */
 void blob_set_dirty(struct inode *n, bool is_dirty);
 
-/* --- commit.c */
+/* --- commit.c, with the I/O lock held */
 
 /* Read the chunk list, which entitles a restricted client to its chunks. A node
  * forgets that when it restarts, and other nodes learn it only later
