@@ -29,6 +29,8 @@ class SharedFile:
         self.lock_name = rng.choice((None, None, f"keys/{name}.lock"))
         self.twin = mounts[0].sandbox.write(f"twins/{tenant}/{self.name}", b"")
         self.calls, self.replacements, self.is_in_doubt = [], 0, False
+        # Until its next lock, a mount whose node lags may still open the replaced content.
+        self.replacements_seen = {mount.name: 0 for mount in mounts}
         for each in filter(None, (self.name, self.lock_name)):
             put(f"{mounts[0]}/{each}", b"", os.O_WRONLY | os.O_CREAT)
             os.chmod(f"{mounts[0]}/{each}", 0o666)
@@ -41,7 +43,7 @@ class SharedFile:
 
     def run_job(self, rng):
         mount, is_reader = rng.choice(self.mounts), rng.random() < 0.25
-        path, replacements = f"{mount}/{self.name}", self.replacements
+        path, replacements = f"{mount}/{self.name}", self.replacements_seen[mount.name]
         with contextlib.ExitStack() as stack:
             def open_pair(choices=FLAGS):
                 flags = os.O_RDONLY if is_reader else rng.choice(choices)
@@ -53,6 +55,7 @@ class SharedFile:
                 locked = stack.enter_context(opened(f"{mount}/{self.lock_name}", os.O_RDWR))
             self.lock(locked, fcntl.LOCK_SH if is_reader else fcntl.LOCK_EX)
             self.calls.append(f"{mount.name}: {self.lock.__name__} on {locked}, with {pairs}")
+            self.replacements_seen[mount.name] = self.replacements
             try:
                 for local, fd in pairs if replacements != self.replacements else ():
                     if fd != locked and not can_write(fcntl.fcntl(local, fcntl.F_GETFL)):
