@@ -20,6 +20,7 @@
 
 #include "base/env.h"
 #include "base/file.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
@@ -47,6 +48,7 @@
 #include "fs/virtual/watch.h"
 
 enum {
+	GRANT_THREADS = 8,
 	THREADS_MAX = 64,
 	THREADS_SLOW_MAX = 48, /* may wait for an unreachable daemon */
 	THREADS_SPARE = 2,     /* idle workers in addition to one per CPU */
@@ -106,6 +108,10 @@ static int fs_init(
 	fs->removals = removals_new();
 	fs->trimmer = trimmer_new(fs);
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
+	/* The number of blocked requests bounds the queue. */
+	fs->grant_pool = job_pool_new(&(struct job_pool_opts){.name = "grant",
+	    .threads_max = GRANT_THREADS,
+	    .queue_max = INT_MAX});
 	fs->incomplete = incomplete_new();
 	fs->keepalive = chunk_keepalive_new(fs->remote);
 	fs->ctl = ctl_new();
@@ -117,6 +123,7 @@ static int fs_init(
 
 static void fs_fini(struct fs *fs)
 {
+	job_pool_free(fs->grant_pool);
 	locks_free(fs->locks);
 	ops_free_handles(fs);
 	watches_free(fs->watches);
@@ -349,6 +356,7 @@ static int serve(
 	locks_stop(fs->locks);
 	trimmer_stop(fs->trimmer);
 	remote_stop(fs->remote);
+	job_pool_stop(fs->grant_pool);
 	watches_stop(fs->watches);
 	for (unsigned space = 0; space < SPACES; space++)
 		invalidator_join(fs->invalidators[space]);

@@ -52,6 +52,7 @@ struct fs {
 	struct incomplete *incomplete;
 	struct chunk_keepalive *keepalive;
 	struct locks *locks;
+	struct job_pool *grant_pool; /* completes locks that had to wait */
 	struct ctl *ctl;
 	struct render *render;
 	struct virtual_hidden *hidden;

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <sys/file.h>
 
+#include "base/job.h"
 #include "base/mem.h"
 #include "fs/core/barrier.h"
 #include "fs/core/writeback.h"
@@ -21,6 +22,7 @@ struct ops_blocked {
 	fuse_req_t req;
 	struct fs *fs;
 	struct handle *h;
+	struct job job;
 };
 
 /* --- the locked file */
@@ -111,14 +113,38 @@ static void ops_lock_reply(struct ops_call *o, int err)
 	(void)fuse_reply_err(o->req, ops_lock_errno(err));
 }
 
+static int on_grant_run(struct job *j)
+{
+	const struct ops_blocked *b = j->arg;
+
+	after_grant(b->fs, b->h);
+	return 0;
+}
+
+static void reply_blocked(struct ops_blocked *b, int err)
+{
+	(void)fuse_reply_err(b->req, ops_lock_errno(err));
+	free(b);
+}
+
+static void on_grant_done(struct job *j)
+{
+	reply_blocked(j->arg, 0);
+}
+
+/* This thread renews the lease, so it should not wait for the refresh. */
 static void on_unblocked(int err, void *arg)
 {
 	struct ops_blocked *b = arg;
 
-	if (!err)
+	if (!err) {
+		b->job = (struct job){
+		    .run = on_grant_run, .done = on_grant_done, .arg = b};
+		if (!job_submit(b->fs->grant_pool, &b->job))
+			return;
 		after_grant(b->fs, b->h);
-	(void)fuse_reply_err(b->req, ops_lock_errno(err));
-	free(b);
+	}
+	reply_blocked(b, err);
 }
 
 /* data is the waiter's ID, because the request may be complete by now. */

@@ -116,7 +116,7 @@ int ops_write_file(struct ops_call *o, struct handle *h,
 
 /* After a user's barrier, give the kernel the sizes of that user's open files,
  * and move the locked handle h, unless it is NULL, on to the present content.
- * Call it without locks. Waits for about a second at most. */
+ * Call it without locks. Logs a warning and returns after REMOTE_AWAY_MS. */
 void ops_refresh_files(
     struct fs *fs, uint32_t uid, uint32_t gid, struct handle *h);
 /* The same for a file's other views and siblings, after a change through this

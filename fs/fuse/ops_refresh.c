@@ -7,17 +7,14 @@
 
 #include <stdlib.h>
 
+#include "base/log.h"
 #include "fs/core/barrier.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 
-enum {
-	/* The thread that renews the lease may be the one that refreshes. */
-	REFRESH_MS = 1000,
-	/* Without a feed, only a request shows that a file is unchanged. */
-	NEEDLESS_REQUESTS_MAX = 8,
-};
+/* Without a feed, only a request shows that a file is unchanged. */
+enum { NEEDLESS_REQUESTS_MAX = 8 };
 
 struct refresh {
 	struct fs *fs;
@@ -31,7 +28,8 @@ static bool on_is_late(void *arg)
 {
 	const struct refresh *r = arg;
 
-	return tally_clock_mono_ms() >= r->until_ms;
+	return remote_is_stopping(r->fs->remote) ||
+	       tally_clock_mono_ms() >= r->until_ms;
 }
 
 static void refresh_init(
@@ -43,7 +41,7 @@ static void refresh_init(
 		.gid = gid,
 		.interrupted = on_is_late,
 		.arg = r},
-	    .until_ms = tally_clock_mono_ms() + REFRESH_MS};
+	    .until_ms = tally_clock_mono_ms() + REMOTE_AWAY_MS};
 }
 
 static struct inode_attr known_attr(struct inode *n)
@@ -96,6 +94,10 @@ void ops_refresh_files(
 		inode_put(fs->inodes, f->inode);
 	}
 	free(files);
+	if (tally_clock_mono_ms() >= r.until_ms)
+		tally_log(TALLY_LOG_WARN,
+		    "timed out updating open files after a lock",
+		    F_U64("uid", uid), F_END);
 }
 
 static void refresh_views(struct refresh *r, struct inode *n, uint64_t views)

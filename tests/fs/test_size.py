@@ -4,13 +4,15 @@ fs/core/kernel_attr.h has their causes."""
 import fcntl
 import os
 import signal
+import time
 import uuid
 
 import pytest
 from drawn import send
 
-from tallytest import run
-from tallytest.files import APPEND, assert_same, fork, get, is_running, opened, put
+from tallytest import run, wait_for
+from tallytest.files import APPEND, assert_same, fork, get, is_running, join, opened, put
+from tallytest.mount import Mount
 
 
 def repeat(call, *arguments):
@@ -169,18 +171,39 @@ def test_a_lock_leaves_other_readers_the_replaced_content(here, there, name):
     assert [os.pread(fd, 9999, 0) for fd in (script, lock, script)] == [old, b"new", old]
 
 
-def test_a_stuck_drop_does_not_hold_up_locks(here, there, name):
-    """A drop waits for each read of its file. A grant that waited too could cost the lease."""
-    with opened(f"{here}/{name}", os.O_RDONLY) as fd, opened(f"{here}/{name}", os.O_RDWR):
-        os.read(fd, 1)
+def test_a_lock_waits_for_a_slow_refresh_without_losing_its_lease(sandbox, there, name):
+    """A drop waits for each read of its file, and the size may wait for a node."""
+    def job(fd):
+        fcntl.flock(os.open(f"{mount}/{name}.lock", os.O_RDONLY), fcntl.LOCK_EX)
+        assert send(fd, 9999, 1000) == b"more"
+        os.pwrite(fd, b"fenced", 0)
+        os.fsync(fd)
+
+    mount = Mount(sandbox, there.node, "short-lease", "lease=2").start()
+    dropper = find_dropper(mount)
+    with opened(f"{there}/{name}.lock", os.O_CREAT) as lock, opened(f"{mount}/{name}", os.O_RDWR) as fd:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        waiter = fork(job, fd)
+        wait_for(lambda: "wait" in there.node.tally("lock", "list").out, "the job to queue")
         put(f"{there}/{name}", b"more", APPEND)
-        dropper = find_dropper(here)
         os.kill(dropper, signal.SIGSTOP)
         try:
-            run("timeout", 8, "flock", f"{here}/{name}.lock", "true")
+            fcntl.flock(lock, fcntl.LOCK_UN)
+            time.sleep(3)  # the fault outlasts the lease
         finally:
             os.kill(dropper, signal.SIGCONT)
-        assert os.lseek(fd, 0, os.SEEK_END) == 1004
+        join(waiter)
+
+
+def test_without_a_cache_a_lock_covers_the_last_eight_open_files(sandbox, there, name):
+    mount = Mount(sandbox, there.node, "uncached", "cache=none").start()
+    fd = os.open(f"{mount}/{name}", os.O_RDWR)
+    for number in range(7):
+        put(f"{mount}/{name}.{number}", b"idle")
+        os.open(f"{mount}/{name}.{number}", os.O_RDONLY)
+    put(f"{there}/{name}", b"more", APPEND)
+    os.mkdir(f"{mount}/{name}.lock")
+    assert send(fd, 9999, 1000) == b"more"
 
 
 @pytest.mark.parametrize("lock", LOCKS)
