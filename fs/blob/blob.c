@@ -100,12 +100,11 @@ void blob_set_base(
 {
 	struct blob *b = blob_of(n);
 	struct shared_buf *old = b->base;
-	bool is_replaced =
-	    n->is_superseded && old &&
-	    attr_generation(&old->attr) != attr_generation(&new->attr);
-	bool follows_lock;
+	bool is_replaced, follows_lock;
 
 	inode_lock(n);
+	is_replaced =
+	    n->is_superseded && old && !blob_is_followed(b, &new->attr);
 	/* The only change since old was made after the lock had been granted.
 	 */
 	follows_lock = is_replaced &&
@@ -343,7 +342,8 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 	struct blob *b = blob_of(n);
 	int err = b->is_dirty && !n->is_removed ? commit_pending(fs, c, n) : 0;
 
-	if (b->is_dirty && n->is_removed && !n->is_obsolete && n->opens) {
+	if (b->is_dirty && n->is_removed && !n->is_obsolete &&
+	    (n->opens || siblings_are_open(fs, n))) {
 		keep_removed(fs, c, n, b);
 		return 0;
 	}
@@ -374,7 +374,7 @@ static int settle(struct fs *fs, struct caller *c, struct handle *h)
 
 static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
 {
-	int err = writeback_sync_sibling(fs, c, h->inode);
+	int err = writeback_sync_siblings(fs, c, h->inode, writeback_settle);
 
 	if (!err)
 		err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
@@ -579,7 +579,7 @@ static int blob_write(
 	bool may_grow;
 	int err;
 
-	siblings_before_change(fs, c, n);
+	siblings_commit(fs, c, n);
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
@@ -599,6 +599,8 @@ static int blob_write(
 	inode_end_io(n);
 	if (may_grow)
 		pages_end_write(n, &b->pages, size);
+	if (!err) /* one of them may have been written at the same time */
+		siblings_commit(fs, c, n);
 	return err;
 }
 
@@ -726,7 +728,7 @@ static void blob_refresh(struct fs *fs, struct caller *c, struct handle *locked)
 static int blob_setattr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setattr *s)
 {
-	siblings_before_change(fs, c, n);
+	siblings_commit(fs, c, n);
 	return entry_setattr(fs, c, n, s);
 }
 
@@ -844,12 +846,19 @@ static int commit_on_close(
 	return settle(fs, c, h);
 }
 
+static int flush_sibling(struct fs *fs, struct caller *c, struct inode *n)
+{
+	return has_only_truncation(blob_of(n)) ? 0 : writeback_settle(fs, c, n);
+}
+
 static int blob_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
-	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
+	int err = writeback_sync_siblings(fs, c, h->inode, flush_sibling);
 
 	(void)owner;
+	if (!err)
+		err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 	if (err)
 		return err;
 	err = commit_on_close(fs, c, h, false);
@@ -874,7 +883,7 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 		return err;
 	err = commit_on_close(fs, c, h, true);
 	if (n->is_removed
-		? n->opens == 1
+		? n->opens == 1 && !siblings_are_open(fs, n)
 		: blob_count_writers(n) == 1 && (err || !b->is_dirty)) {
 		blob_discard(fs, n);
 		writeback_remove(fs, n);
@@ -1050,8 +1059,8 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	struct reader *reader;
 	int err = entry_open(fs, c, h);
 
-	if (!err && (h->flags & O_TRUNC))
-		siblings_before_change(fs, c, n);
+	if (!err && (h->flags & O_TRUNC) && handle_is_writable(h))
+		siblings_before_overwrite(fs, c, n);
 	if (!err)
 		err = inode_begin_io_or(c, n,
 		    handle_is_writable(h) ? TALLY_ENOQUORUM : TALLY_EAGAIN);

@@ -8,6 +8,8 @@
 #include "fs/blob/edits.h"
 #include "fs/blob/pages.h"
 
+#include "fs/core/attr_cache.h"
+
 /* What a request for the chunk list also verifies. */
 enum verify { VERIFY_NOTHING, VERIFY_QUORUM };
 
@@ -21,6 +23,10 @@ struct blob {
 	uint64_t generation;      /* incremented when the content changes */
 	uint64_t locked_revision; /* of the last lock on this file */
 	uint64_t grants;          /* fs->grants when base was loaded */
+
+	/* The attr_generation() that an overwrite through a sibling creates.
+	 * Protected by inode.lock. */
+	uint64_t own_generation;
 
 	struct pages pages;
 	_Atomic uint64_t paged_generation; /* content of the page cache */
@@ -41,6 +47,17 @@ struct blob {
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 	tally_msec sent_ms;            /* its first attempt */
 };
+
+/* Return true if no replacement from elsewhere lies between b's base and this
+ * version. inode.lock is held. */
+static inline bool blob_is_followed(
+    const struct blob *b, const struct tally_attr *version)
+{
+	const uint64_t generation = attr_generation(version);
+
+	return generation == attr_generation(&b->base->attr) ||
+	       generation == b->own_generation;
+}
 
 /* --- blob.c and getattr.c; these take the locks that they need */
 

@@ -10,6 +10,29 @@
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 
+struct visit {
+	struct fs *fs;
+	struct caller *c;
+	struct inode *found;
+};
+
+static void on_candidate(struct inode *n, void *arg)
+{
+	struct visit *v = arg;
+
+	if (!v->found && writeback_has_changes(v->fs, n))
+		v->found = inode_ref(v->fs->inodes, n);
+}
+
+/* Return a reference to the sibling that has changes, or NULL. */
+static struct inode *find_changed(struct fs *fs, const struct inode *n)
+{
+	struct visit v = {.fs = fs};
+
+	inode_each_other(fs->inodes, n, on_candidate, &v);
+	return v.found;
+}
+
 static bool keeps_replaced(
     const struct caller *c, struct inode *n, const struct handle *h)
 {
@@ -35,11 +58,8 @@ static bool shares_buffer(struct inode *n, const struct blob *sibling)
 		shares = false;
 	else if (handle_find_writer(n))
 		shares = true;
-	else if (sibling->is_replacement) /* n's readers will not follow it */
-		shares = false;
 	else if (n->is_superseded && b->base)
-		shares = attr_generation(&b->base->attr) ==
-			 attr_generation(&sibling->base->attr);
+		shares = blob_is_followed(b, &sibling->base->attr);
 	else
 		shares = true;
 	inode_unlock(n);
@@ -70,7 +90,7 @@ static int update_buffer(
 int siblings_begin_read(struct fs *fs, struct caller *c, struct inode *n,
     const struct handle *h, struct inode **out)
 {
-	struct inode *sibling = writeback_find_sibling(fs, n);
+	struct inode *sibling = find_changed(fs, n);
 	int err;
 
 	*out = NULL;
@@ -105,11 +125,36 @@ void siblings_end_read(struct fs *fs, struct inode *sibling)
 	inode_put(fs->inodes, sibling);
 }
 
-void siblings_before_change(
+void siblings_commit(struct fs *fs, struct caller *c, const struct inode *n)
+{
+	if (writeback_sync_siblings(fs, c, n, writeback_commit))
+		c->msg.text[0] = '\0';
+}
+
+static void follow_overwrite(struct inode *n, void *arg)
+{
+	const struct visit *v = arg;
+	struct caller c = *v->c;
+	struct blob *b = blob_of(n);
+
+	if (!n->opens)
+		return;
+	/* The readers of content that was replaced earlier must keep it. */
+	entry_revalidate(v->fs, &c, n);
+	if (blob_update(v->fs, &c, n, true))
+		return;
+	inode_lock(n);
+	if (b->base)
+		b->own_generation = attr_generation(&b->base->attr) + 1;
+	inode_unlock(n);
+}
+
+void siblings_before_overwrite(
     struct fs *fs, struct caller *c, const struct inode *n)
 {
-	if (writeback_sync_sibling(fs, c, n))
-		c->msg.text[0] = '\0';
+	siblings_commit(fs, c, n);
+	inode_each_other(
+	    fs->inodes, n, follow_overwrite, &(struct visit){.fs = fs, .c = c});
 }
 
 static void count_opens(struct inode *n, void *count)
@@ -117,12 +162,17 @@ static void count_opens(struct inode *n, void *count)
 	*(unsigned *)count += n->opens;
 }
 
-void siblings_after_commit(
-    struct fs *fs, const struct inode *n, uint64_t revision)
+bool siblings_are_open(struct fs *fs, const struct inode *n)
 {
 	unsigned opens = 0;
 
 	inode_each_other(fs->inodes, n, count_opens, &opens);
-	if (opens)
+	return opens != 0;
+}
+
+void siblings_after_commit(
+    struct fs *fs, const struct inode *n, uint64_t revision)
+{
+	if (siblings_are_open(fs, n))
 		barrier_pass(fs, n->space, revision);
 }

@@ -7,7 +7,7 @@
  * 2. The others read from its buffer, without committing it.
  * 3. A commit is a barrier, after which they load the stored version.
  *
- * Any thread. Only siblings_after_commit() is called with an I/O lock.
+ * Any thread. The caller holds no I/O lock, except where noted.
  */
 #ifndef TALLY_FS_BLOB_SIBLINGS_H
 #define TALLY_FS_BLOB_SIBLINGS_H
@@ -24,8 +24,14 @@ void siblings_end_read(struct fs *fs, struct inode *sibling);
 
 /* Call this before changing n. A sibling that cannot be committed reports that
  * through its own descriptors. */
-void siblings_before_change(
+void siblings_commit(struct fs *fs, struct caller *c, const struct inode *n);
+/* The same before an O_TRUNC, which readers of the present content follow. */
+void siblings_before_overwrite(
     struct fs *fs, struct caller *c, const struct inode *n);
+
+/* --- n's I/O lock may be held */
+
+bool siblings_are_open(struct fs *fs, const struct inode *n);
 /* Call this after storing n at revision. */
 void siblings_after_commit(
     struct fs *fs, const struct inode *n, uint64_t revision);

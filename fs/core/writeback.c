@@ -202,58 +202,52 @@ int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-static int sync_inode(struct fs *fs, struct caller *c, struct inode *n)
+static int run_locked(struct fs *fs, struct caller *c, struct inode *n,
+    writeback_commit_fn *commit)
 {
 	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
 
 	if (err)
 		return err;
-	err = writeback_commit(fs, c, n);
+	err = commit(fs, c, n);
 	inode_end_io(n);
 	return err;
 }
 
-struct search {
+struct sibling_sync {
 	struct fs *fs;
-	struct inode *found;
+	struct caller *c;
+	writeback_commit_fn *commit;
+	int err;
 };
 
-static void on_sibling(struct inode *n, void *arg)
+static void sync_sibling(struct inode *n, void *arg)
 {
-	struct search *s = arg;
-
-	if (!s->found && writeback_has_changes(s->fs, n))
-		s->found = inode_ref(s->fs->inodes, n);
-}
-
-struct inode *writeback_find_sibling(struct fs *fs, const struct inode *n)
-{
-	struct search s = {.fs = fs};
-
-	if (!n->is_pending)
-		inode_each_other(fs->inodes, n, on_sibling, &s);
-	return s.found;
-}
-
-int writeback_sync_sibling(
-    struct fs *fs, struct caller *c, const struct inode *n)
-{
-	struct inode *sibling = writeback_find_sibling(fs, n);
+	struct sibling_sync *s = arg;
 	int err;
 
-	if (!sibling)
-		return 0;
-	c->has_attr = false; /* they are about to change */
-	err = sync_inode(fs, c, sibling);
-	inode_put(fs->inodes, sibling);
-	return err;
+	if (!writeback_has_changes(s->fs, n))
+		return;
+	s->c->has_attr = false; /* they are about to change */
+	err = run_locked(s->fs, s->c, n, s->commit);
+	s->err = s->err ? s->err : err;
+}
+
+int writeback_sync_siblings(struct fs *fs, struct caller *c,
+    const struct inode *n, writeback_commit_fn *commit)
+{
+	struct sibling_sync s = {.fs = fs, .c = c, .commit = commit};
+
+	if (!n->is_pending)
+		inode_each_other(fs->inodes, n, sync_sibling, &s);
+	return s.err;
 }
 
 int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
 {
-	const int err = writeback_sync_sibling(fs, c, n);
+	const int err = writeback_sync_siblings(fs, c, n, writeback_commit);
 
-	return err ? err : sync_inode(fs, c, n);
+	return err ? err : run_locked(fs, c, n, writeback_commit);
 }
 
 typedef bool select_fn(const struct inode *n, const void *arg);
@@ -313,13 +307,10 @@ int writeback_settle(struct fs *fs, struct caller *c, struct inode *n)
 
 static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 {
-	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
+	const int first = writeback_sync_siblings(fs, c, n, writeback_settle);
+	const int err = run_locked(fs, c, n, writeback_settle);
 
-	if (err)
-		return err;
-	err = writeback_settle(fs, c, n);
-	inode_end_io(n);
-	return err;
+	return first ? first : err;
 }
 
 /* Like commit_or_discard(), for a file that c may have nothing to do with. */

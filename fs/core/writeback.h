@@ -53,7 +53,7 @@ void writeback_discard(struct fs *fs, struct inode *n, int err);
 int writeback_check_repeatable(struct fs *fs, struct caller *c, struct inode *n,
     tally_msec sent_ms) TALLY_MUST_CHECK;
 
-/* Take the I/O lock and commit n, after doing so for its sibling. */
+/* Take the I/O lock and commit n, after doing so for its siblings. */
 int writeback_sync(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Before an unlock, commit n and the changes that a lock of the user holder
@@ -73,10 +73,12 @@ void writeback_report(
 
 /* Return true if n has buffered changes. Needs no lock. */
 bool writeback_has_changes(struct fs *fs, const struct inode *n);
-/* Return a reference to another inode of n's file that has some, or NULL. */
-struct inode *writeback_find_sibling(struct fs *fs, const struct inode *n);
-/* Take the I/O lock of that inode, if there is one, and commit it. */
-int writeback_sync_sibling(
-    struct fs *fs, struct caller *c, const struct inode *n) TALLY_MUST_CHECK;
+
+typedef int writeback_commit_fn(
+    struct fs *fs, struct caller *c, struct inode *n);
+/* Call commit, with the I/O lock, for each other inode of n's file that has
+ * changes. The caller holds no I/O lock. Returns the first error. */
+int writeback_sync_siblings(struct fs *fs, struct caller *c,
+    const struct inode *n, writeback_commit_fn *commit) TALLY_MUST_CHECK;
 
 #endif

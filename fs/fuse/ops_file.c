@@ -86,6 +86,10 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 static void describe(
     struct ops_call *o, struct handle *h, struct fuse_file_info *fi)
 {
+	if (h->inode->space == SPACE_BLOBS && handle_is_truncating(h)) {
+		kernel_attr_after_write(o->fs, h->inode);
+		ops_refresh_siblings(o, h->inode, h->view);
+	}
 	kernel_attr_wait(&o->c, h->inode);
 	fi->fh = supervisor_number(h);
 	fi->direct_io = !h->uses_pages;

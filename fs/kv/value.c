@@ -579,6 +579,23 @@ static bool can_patch(const struct shared_buf *old, const struct change *ch,
 	return old && old->attr.version + 1 == attr->version;
 }
 
+/* n is another inode of a file that this mount has overwritten. Those of its
+ * readers that had moved on to the overwritten generation follow again, unless
+ * they are in the middle of it. */
+static void follow_overwrite(struct inode *n, void *arg)
+{
+	const uint64_t *overwritten = arg;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (h->snapshot &&
+		    attr_generation(&h->snapshot->attr) == *overwritten)
+			h->is_outdated |= !h->was_read || h->is_finished;
+	}
+	inode_unlock(n);
+}
+
 /* Cache and publish the version that ch has stored, without reading it back. */
 static void publish_stored(struct fs *fs, struct inode *n,
     const struct change *ch, const struct tally_attr *attr)
@@ -589,6 +606,9 @@ static void publish_stored(struct fs *fs, struct inode *n,
 		new = patch(old, ch, attr);
 	content_cache_put(fs->content, n, new);
 	publish(n, ch, new);
+	if (ch->mode == REMOTE_REPLACE && ch->body.p && !n->is_superseded)
+		inode_each_other(fs->inodes, n, follow_overwrite,
+		    &(uint64_t){attr_generation(attr) - 1});
 	shared_buf_unref(new);
 	shared_buf_unref(old);
 }

@@ -183,7 +183,8 @@ class Trees:
         """Earlier readers keep the old content until they lock or sync their descriptor."""
         inode = os.stat(path).st_ino if os.path.isfile(path) else None
         for h in (h for host in self.hosts for h in host.handles):
-            h.may_keep_old_content |= h.inode == inode and not can_write(h.flags)
+            if self.space != "blobs" or h not in self.handles:
+                h.may_keep_old_content |= h.inode == inode and not can_write(h.flags)
 
     def store_truncations(self):
         """Until it is stored, only the writers of a value see an O_TRUNC. And until the
@@ -230,8 +231,7 @@ class Trees:
         name, call = draw_call(self.random, self.space, self.tenant, h.fds[0])
         if self.random.random() < 0.05:
             name, call = "fchmod", lambda fd: os.fchmod(fd, 0o640)
-        sees_truncations = self.space == "blobs" and can_write(h.flags)
-        if sum(each.inode == h.inode for each in self.handles) > 1 and not sees_truncations:
+        if sum(each.inode == h.inode for each in self.handles) > 1 and self.space != "blobs":
             self.store_truncations()
         if h.may_keep_old_content:
             self.both("fsync", os.fsync, h.fds)

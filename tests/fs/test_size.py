@@ -6,6 +6,7 @@ import os
 import signal
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from drawn import send
@@ -108,7 +109,7 @@ def test_a_follower_of_a_replaced_log_does_not_make_each_line_a_commit(here, the
     assert int(os.getxattr(f"{here}/{name}", "user.tally.version")) < 20
 
 
-@pytest.mark.parametrize("publish", ["fsync", "rename", "link"])
+@pytest.mark.parametrize("publish", ["fsync", "close", "unlock", "rename", "link"])
 def test_publishing_a_file_includes_the_writes_of_an_earlier_descriptor(here, there, name, publish):
     with opened(f"{here}/{name}", APPEND) as earlier:
         put(f"{there}/{name}", b"new")
@@ -116,11 +117,68 @@ def test_publishing_a_file_includes_the_writes_of_an_earlier_descriptor(here, th
             os.write(earlier, b"er")
             if publish == "fsync":
                 os.fsync(later)
+            elif publish == "close":
+                os.close(os.dup(later))
+            elif publish == "unlock":
+                fcntl.flock(later, fcntl.LOCK_EX)
+                fcntl.flock(later, fcntl.LOCK_UN)
             else:
                 getattr(os, publish)(f"{here}/{name}", f"{here}/{name}.2")
                 name += ".2"
             there.catch_up()
             assert get(f"{there}/{name}") == b"newer"
+
+
+def open_generations(here, there, name, *flags):
+    """Return descriptors of a file that another host has replaced between their opens."""
+    fds = []
+    for each in flags:
+        put(f"{there}/{name}", b"base")
+        here.catch_up()
+        fds.append(os.open(f"{here}/{name}", each))
+    return fds
+
+
+def test_simultaneous_writes_through_several_generations_are_shared(here, there, name):
+    fds = open_generations(here, there, name, *[os.O_RDWR] * 3)
+    with ThreadPoolExecutor(3) as pool:
+        for _ in range(10):
+            byte = os.urandom(1)
+            assert list(pool.map(os.pwrite, fds, [byte] * 3, range(3))) == [1] * 3
+            assert [os.pread(fd, 3, 0) for fd in fds] == [byte * 3] * 3
+            os.fsync(fds[0])
+
+
+def test_a_removed_blob_retains_the_writes_of_an_earlier_descriptor(here, there):
+    name = f"blobs/{uuid.uuid4()}"
+    log, reader = open_generations(here, there, name, APPEND, os.O_RDONLY)
+    os.write(log, b"+log")
+    os.unlink(f"{here}/{name}")
+    os.close(log)
+    here.catch_up()
+    assert os.pread(reader, 99, 0) == b"base+log"
+
+
+def test_a_holder_that_has_moved_on_sees_its_own_overwrites(here, there, name):
+    old = get(f"{here}/{name}")
+    other, holder = (os.open(f"{here}/{name}", os.O_RDONLY) for _ in range(2))
+    put(f"{there}/{name}", b"theirs")
+    fcntl.flock(holder, fcntl.LOCK_EX)
+    assert os.pread(holder, 99, 0) == b"theirs"
+    for size in 20, 10, 30:
+        put(f"{here}/{name}", body := os.urandom(size))
+        assert (os.lseek(holder, 0, os.SEEK_END), os.pread(holder, 99, 0)) == (size, body)
+    put(f"{there}/{name}", b"not followed")
+    here.catch_up()
+    assert [os.pread(fd, 9999, 0) for fd in (holder, other)] == [body, old]
+
+
+def test_sendfile_sees_a_truncation_through_a_later_descriptor(here, there):
+    name = f"blobs/{uuid.uuid4()}"
+    earlier, _ = open_generations(here, there, name, os.O_RDWR, os.O_RDONLY)
+    assert send(earlier, 99, 0) == b"base"
+    with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
+        assert send(earlier, 99, 0) == b""
 
 
 def test_a_file_has_shrunk_and_grown_since_its_pages_were_read(here, there, name):
