@@ -157,6 +157,9 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 				n->kernel.outdated_views = UINT64_MAX;
 		}
 		has_moved_on = track_generation(fs, n, attr);
+		if (n->is_superseded &&
+		    attr_generation(attr) != attr_generation(&a->last))
+			a->generation_revision = attr->revision;
 		a->last = *attr;
 		a->seen = *seen;
 	}

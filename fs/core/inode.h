@@ -86,7 +86,7 @@ struct inode_attr {
 	unsigned own_changes;     /* of names in it */
 	tally_msec own_ms;        /* when it made the last of those */
 	bool is_replacing;        /* a new generation is this inode's own */
-	uint64_t generation_revision; /* the first seen of its generation */
+	uint64_t generation_revision; /* the first seen of last's generation */
 	uint64_t kept_size; /* the last of its generation, if superseded */
 	int64_t kept_mtime_ns;
 };

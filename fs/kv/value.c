@@ -155,7 +155,12 @@ static bool can_move_on(const struct handle *h, uint64_t offset)
 {
 	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
 		return true;
-	if (h->inode->is_superseded || holds_view(h))
+	if (holds_view(h))
+		return false;
+	/* Beside a writer it has the present size, and tail(1) would loop or
+	 * stall if the content never matched that. */
+	if (h->inode->is_superseded &&
+	    !(h->was_read && handle_find_writer(h->inode)))
 		return false;
 	return offset == 0 || (h->at_end && offset >= h->snapshot->len);
 }

@@ -11,10 +11,11 @@
  * Values bypass the page cache, except for mappings and splice(2). Each handle
  * holds a snapshot, and each read first advances it to the newest version of
  * the same generation (core/inode.h). A handle moves to another generation only
- * if it is writable, after a lock, or after an overwrite through its own inode.
- * In the last case it finishes the old value first: it moves when it starts
- * again at offset 0 or, once the new value has changed in place, reads past the
- * end a second time. A removed file lives on in the snapshots of its handles.
+ * if it is writable, after a lock, beside a writer, or after an overwrite
+ * through this mount. In the last two cases it finishes the old value first: it
+ * moves when it starts again at offset 0 or, once the new value has changed in
+ * place, reads past the end a second time. A removed file lives on in the
+ * snapshots of its handles.
  *
  * An open with O_TRUNC makes the kernel set the size of its node ID to 0,
  * before anything is stored. Lookups therefore return another view

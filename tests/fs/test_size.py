@@ -173,6 +173,18 @@ def test_a_holder_that_has_moved_on_sees_its_own_overwrites(here, there, name):
     assert [os.pread(fd, 9999, 0) for fd in (holder, other)] == [body, old]
 
 
+@pytest.mark.parametrize("size", [10, 2000])
+def test_a_follower_beside_a_writer_gets_the_content_that_its_size_describes(here, there, name, size):
+    with opened(f"{here}/{name}", APPEND) as log, opened(f"{here}/{name}", os.O_RDONLY) as fd:
+        os.read(fd, 9999)
+        put(f"{there}/{name}", body := os.urandom(size))
+        here.catch_up()
+        offset = 0 if os.fstat(fd).st_size < 1000 else 1000  # as in tail(1)
+        os.pread(fd, 9999, offset)
+        os.write(log, b"line")
+        assert_same(os.pread(fd, 9999, offset), body[offset:] + b"line")
+
+
 def test_sendfile_sees_a_truncation_through_a_later_descriptor(here, there):
     name = f"blobs/{uuid.uuid4()}"
     earlier, _ = open_generations(here, there, name, os.O_RDWR, os.O_RDONLY)
