@@ -223,10 +223,12 @@ void blob_set_dirty(struct inode *n, bool is_dirty)
 	inode_unlock(n);
 }
 
-static void end_edits(struct inode *n)
+static void end_edits(struct fs *fs, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 
+	if (b->is_dirty)
+		siblings_end_edits(fs, n);
 	blob_set_dirty(n, false);
 	edits_reset(&b->edits);
 	b->is_replacement = false;
@@ -246,7 +248,7 @@ static void drop_changes(struct fs *fs, struct inode *n)
 
 	if (b->is_dirty)
 		blob_set_dirty(n, true); /* for the page cache */
-	end_edits(n);
+	end_edits(fs, n);
 	drop_pending(b);
 	entry_discard_batch(fs, n);
 }
@@ -356,7 +358,7 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return b->is_in_doubt && err != TALLY_EINTR ? TALLY_EUNKNOWN
 							    : err;
 	if (b->is_dirty) {
-		end_edits(n);
+		end_edits(fs, n);
 		(void)kernel_attr_recall(fs, n);
 		siblings_after_commit(fs, n, b->base->attr.revision);
 	}
@@ -374,15 +376,15 @@ static int settle(struct fs *fs, struct caller *c, struct handle *h)
 
 static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
 {
-	int err = writeback_sync_siblings(fs, c, h->inode, writeback_settle);
+	const int first =
+	    writeback_sync_siblings(fs, c, h->inode, writeback_settle);
+	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 
-	if (!err)
-		err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 	if (err)
 		return err;
 	err = settle(fs, c, h);
 	inode_end_io(h->inode);
-	return err;
+	return err ? err : first;
 }
 
 static int blob_check_complete(struct fs *fs, struct caller *c, struct inode *n)
@@ -854,16 +856,16 @@ static int flush_sibling(struct fs *fs, struct caller *c, struct inode *n)
 static int blob_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
-	int err = writeback_sync_siblings(fs, c, h->inode, flush_sibling);
+	const int first =
+	    writeback_sync_siblings(fs, c, h->inode, flush_sibling);
+	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 
 	(void)owner;
-	if (!err)
-		err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 	if (err)
 		return err;
 	err = commit_on_close(fs, c, h, false);
 	inode_end_io(h->inode);
-	return err;
+	return err ? err : first;
 }
 
 static int blob_release(struct fs *fs, struct caller *c, struct handle *h)

@@ -157,6 +157,26 @@ void siblings_before_overwrite(
 	    fs->inodes, n, follow_overwrite, &(struct visit){.fs = fs, .c = c});
 }
 
+static void correct_generation(struct inode *n, void *arg)
+{
+	const struct blob *written = arg;
+	const uint64_t stored = attr_generation(&written->base->attr);
+	struct blob *b = blob_of(n);
+
+	inode_lock(n);
+	if (b->own_generation > stored)
+		b->own_generation = 0; /* another host may take that number */
+	else if (b->own_generation && written->is_replacement)
+		b->own_generation = stored;
+	inode_unlock(n);
+}
+
+void siblings_end_edits(struct fs *fs, struct inode *n)
+{
+	if (blob_of(n)->base)
+		inode_each_other(fs->inodes, n, correct_generation, blob_of(n));
+}
+
 static void count_opens(struct inode *n, void *count)
 {
 	*(unsigned *)count += n->opens;

@@ -29,9 +29,11 @@ void siblings_commit(struct fs *fs, struct caller *c, const struct inode *n);
 void siblings_before_overwrite(
     struct fs *fs, struct caller *c, const struct inode *n);
 
-/* --- n's I/O lock may be held */
+/* --- n's I/O lock is held */
 
 bool siblings_are_open(struct fs *fs, const struct inode *n);
+/* Call this when n's edits have been stored or discarded. */
+void siblings_end_edits(struct fs *fs, struct inode *n);
 /* Call this after storing n at revision. */
 void siblings_after_commit(
     struct fs *fs, const struct inode *n, uint64_t revision);

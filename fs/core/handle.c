@@ -254,9 +254,12 @@ const struct handle *handle_find_writer(struct inode *n)
 
 bool handle_reads_old_generation(const struct handle *h)
 {
-	return h->snapshot && !h->is_outdated && !handle_is_writable(h) &&
-	       attr_generation(&h->snapshot->attr) !=
-		   attr_generation(&h->inode->attr.last);
+	const uint64_t present = attr_generation(&h->inode->attr.last);
+
+	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
+		return false;
+	return attr_generation(&h->snapshot->attr) != present &&
+	       h->own_generation != present;
 }
 
 uint64_t handle_present_views(struct inode *n)

@@ -60,6 +60,7 @@ struct handle {
 	uint64_t writer; /* the last one's lock owner, until it closes; or 0 */
 	bool has_failed_close;       /* that process has received the error */
 	struct shared_buf *snapshot; /* the version being read, or NULL */
+	uint64_t own_generation; /* a later one that this mount has stored */
 	uint64_t grants; /* fs->grants when it was last brought up to date */
 	bool was_read;
 	bool is_finished; /* read(2) has returned the snapshot's last byte */

@@ -149,18 +149,27 @@ static unsigned value_choose_view(struct inode *n)
 	return view;
 }
 
+/* Return false if the reader h keeps a value that was replaced from elsewhere.
+ * n->lock is held. */
+static bool follows_replacement(const struct handle *h)
+{
+	struct inode *n = h->inode;
+
+	if (!n->is_superseded ||
+	    h->own_generation == attr_generation(&n->attr.last))
+		return true;
+	/* Beside a writer it has the present size, and tail(1) would loop or
+	 * stall if the content never matched that. */
+	return h->was_read && handle_find_writer(n);
+}
+
 /* Return true if a read at offset may take a version of any generation.
  * n->lock is held. */
 static bool can_move_on(const struct handle *h, uint64_t offset)
 {
 	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
 		return true;
-	if (holds_view(h))
-		return false;
-	/* Beside a writer it has the present size, and tail(1) would loop or
-	 * stall if the content never matched that. */
-	if (h->inode->is_superseded &&
-	    !(h->was_read && handle_find_writer(h->inode)))
+	if (holds_view(h) || !follows_replacement(h))
 		return false;
 	return offset == 0 || (h->at_end && offset >= h->snapshot->len);
 }
@@ -585,18 +594,19 @@ static bool can_patch(const struct shared_buf *old, const struct change *ch,
 }
 
 /* n is another inode of a file that this mount has overwritten. Those of its
- * readers that had moved on to the overwritten generation follow again, unless
- * they are in the middle of it. */
+ * readers that had moved on to the previous generation follow again. */
 static void follow_overwrite(struct inode *n, void *arg)
 {
-	const uint64_t *overwritten = arg;
+	const uint64_t stored = *(const uint64_t *)arg;
 
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		if (h->snapshot &&
-		    attr_generation(&h->snapshot->attr) == *overwritten)
-			h->is_outdated |= !h->was_read || h->is_finished;
+		if (!h->snapshot)
+			continue;
+		if (attr_generation(&h->snapshot->attr) == stored - 1 ||
+		    h->own_generation == stored - 1)
+			h->own_generation = stored;
 	}
 	inode_unlock(n);
 }
@@ -613,7 +623,7 @@ static void publish_stored(struct fs *fs, struct inode *n,
 	publish(n, ch, new);
 	if (ch->mode == REMOTE_REPLACE && ch->body.p && !n->is_superseded)
 		inode_each_other(fs->inodes, n, follow_overwrite,
-		    &(uint64_t){attr_generation(attr) - 1});
+		    &(uint64_t){attr_generation(attr)});
 	shared_buf_unref(new);
 	shared_buf_unref(old);
 }

@@ -168,6 +168,12 @@ def test_a_holder_that_has_moved_on_sees_its_own_overwrites(here, there, name):
     for size in 20, 10, 30:
         put(f"{here}/{name}", body := os.urandom(size))
         assert (os.lseek(holder, 0, os.SEEK_END), os.pread(holder, 99, 0)) == (size, body)
+    if name.startswith("keys/"):  # a test for the end must not find the rest of another value
+        put(f"{here}/{name}", body := os.urandom(40))
+        assert [os.pread(holder, 99, offset) for offset in (30, 30, 0)] == [b"", b"", body]
+    os.close(os.open(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC))  # not a replacement
+    put(f"{here}/{name}", body, APPEND)
+    assert os.pread(holder, 99, 0) == body
     put(f"{there}/{name}", b"not followed")
     here.catch_up()
     assert [os.pread(fd, 9999, 0) for fd in (holder, other)] == [body, old]
