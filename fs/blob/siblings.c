@@ -106,8 +106,10 @@ int siblings_begin_read(struct fs *fs, struct caller *c, struct inode *n,
 	/* Only the store can show the attributes that a creator has batched. */
 	if (entry_has_batch(sibling) && writeback_commit(fs, c, sibling))
 		c->msg.text[0] = '\0';
-	if (!blob_of(sibling)->is_dirty) /* the commit has changed them */
-		c->has_attr = false;
+	/* A commit has changed what the lookup found. Clearing has_attr would
+	 * refuse the lookup if n has been superseded meanwhile. */
+	if (c->has_attr && !blob_of(sibling)->is_dirty)
+		entry_revalidate(fs, c, n);
 	err = update_buffer(fs, c, n, sibling);
 	if (!err && shares_buffer(n, blob_of(sibling))) {
 		*out = sibling;

@@ -228,7 +228,6 @@ static void sync_sibling(struct inode *n, void *arg)
 
 	if (!writeback_has_changes(s->fs, n))
 		return;
-	s->c->has_attr = false; /* they are about to change */
 	err = run_locked(s->fs, s->c, n, s->commit);
 	s->err = s->err ? s->err : err;
 }

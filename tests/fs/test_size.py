@@ -149,6 +149,21 @@ def test_simultaneous_writes_through_several_generations_are_shared(here, there,
             os.fsync(fds[0])
 
 
+def test_overwrites_from_two_hosts_succeed_beside_earlier_writers(here, there, name):
+    def write(fd):
+        os.pwrite(fd, os.urandom(5000), 0)
+        os.fsync(fd)
+
+    def overwrite(mount):
+        put(f"{mount}/{name}", os.urandom(5000))
+
+    others = [fork(repeat, write, fd) for fd in open_generations(here, there, name, *[os.O_RDWR] * 2)]
+    others += [fork(repeat, overwrite, mount) for mount in (here, there)]
+    for _ in range(50):
+        overwrite(here)
+    assert all(map(is_running, others))
+
+
 def test_a_removed_blob_retains_the_writes_of_an_earlier_descriptor(here, there):
     name = f"blobs/{uuid.uuid4()}"
     log, reader = open_generations(here, there, name, APPEND, os.O_RDONLY)
