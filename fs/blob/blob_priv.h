@@ -7,7 +7,6 @@
 
 #include "fs/blob/edits.h"
 #include "fs/blob/pages.h"
-
 #include "fs/core/attr_cache.h"
 
 /* What a request for the chunk list also verifies. */

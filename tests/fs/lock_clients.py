@@ -6,6 +6,7 @@ import contextlib
 import ctypes
 import functools
 import os
+import re
 import select
 import subprocess
 from collections import namedtuple
@@ -70,7 +71,7 @@ class Shell:
             output += part
         text, _, status = output.decode().partition("\a")[0].rpartition("\n")
         if status == "0":
-            return text.strip()
+            return re.sub(r"tally: still waiting .*\n", "", text).strip()  # from stderr
         if missing and missing in text:
             return None
         raise Failed(f"{command}: status {status}: {text.strip()}")
