@@ -111,7 +111,9 @@ void blob_set_base(
 		       new->attr.version == old->attr.version + 1 &&
 		       new->attr.revision > b->locked_revision;
 	/* Beside a writer, readers could not have their old size. */
-	is_replaced &= !handle_find_writer(n);
+	is_replaced &= !handle_find_writer(n) && !b->is_ahead_of_base;
+	if (old && old->attr.revision != new->attr.revision)
+		b->is_ahead_of_base = false;
 	b->base = new;
 	b->generation += has_new_content;
 	handle_each(h, n)
@@ -165,6 +167,7 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 	const bool looks_same = b->base &&
 				b->base->attr.size == new->attr.size &&
 				b->base->attr.mtime_ns == new->attr.mtime_ns;
+	bool is_in_place;
 
 	if (b->is_dirty) {
 		shared_buf_unref(new);
@@ -172,12 +175,14 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 	}
 	if (differs)
 		drop_pending(b);
-	if (b->base && new->attr.size < b->base->attr.size && !n->is_superseded)
+	is_in_place = b->base && (!n->is_superseded ||
+				     attr_generation(&new->attr) ==
+					 attr_generation(&b->base->attr));
+	if (is_in_place && new->attr.size < b->base->attr.size)
 		pages_shrink(
 		    n, &b->pages, pending_of_base(fs, b), new->attr.size);
 	blob_set_base(n, new, differs);
-	if (differs && looks_same &&
-	    !n->is_superseded) /* as by rsync --inplace */
+	if (differs && looks_same && is_in_place) /* as by rsync --inplace */
 		pages_drop(n, &b->pages);
 }
 
@@ -775,13 +780,14 @@ static int read_own(struct fs *fs, struct caller *c, struct handle *h,
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
-	bool uses_pending;
+	bool is_present, uses_pending;
 	int err = blob_update(fs, c, n, false);
 
 	if (h->uses_pages)
 		pages_begin_read(n, &b->pages);
 	inode_lock(n);
-	uses_pending = (b->is_dirty && !h->snapshot) || handle_is_writable(h);
+	is_present = !h->snapshot;
+	uses_pending = (b->is_dirty && is_present) || handle_is_writable(h);
 	inode_unlock(n);
 	if (err)
 		return err;
@@ -796,7 +802,7 @@ static int read_own(struct fs *fs, struct caller *c, struct handle *h,
 	}
 	if (!err && !uses_pending)
 		err = read_base(c, h, offset, len, out);
-	if (!err && h->uses_pages)
+	if (!err && h->uses_pages && is_present)
 		pages_end_read(c, n, &b->pages, offset, len, out);
 	return err;
 }

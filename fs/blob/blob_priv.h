@@ -26,6 +26,9 @@ struct blob {
 	/* The attr_generation() that an overwrite through a sibling creates.
 	 * Protected by inode.lock. */
 	uint64_t own_generation;
+	/* A sibling's buffer has been read since base was loaded, so readers
+	 * cannot go back to base. */
+	atomic_bool is_ahead_of_base;
 
 	struct pages pages;
 	_Atomic uint64_t paged_generation; /* content of the page cache */

@@ -112,6 +112,7 @@ int siblings_begin_read(struct fs *fs, struct caller *c, struct inode *n,
 		entry_revalidate(fs, c, n);
 	err = update_buffer(fs, c, n, sibling);
 	if (!err && shares_buffer(n, blob_of(sibling))) {
+		blob_of(n)->is_ahead_of_base = true;
 		*out = sibling;
 		return 0;
 	}

@@ -6,6 +6,7 @@
 #include <sys/param.h>
 
 #include "fs/core/content_cache.h"
+#include "fs/core/handle.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/util/invalidation_map.h"
@@ -104,6 +105,26 @@ uint64_t attr_generation(const struct tally_attr *attr)
 	return attr->create_revision * TALLY_GENERATIONS + attr->generation;
 }
 
+/* Return true if a replacement from elsewhere changes n in place. A writer
+ * needs the present size, so a blob's readers could not keep their pages. Those
+ * of a value have snapshots, but must follow a log. n->lock is held. */
+static bool is_replaced_in_place(struct inode *n)
+{
+	bool has_reader = false, is_log = false;
+
+	if (!handle_find_writer(n))
+		return false;
+	if (n->space == SPACE_BLOBS)
+		return true;
+	handle_each(h, n)
+	{
+		has_reader |= !handle_is_writable(h);
+		is_log |=
+		    handle_is_writable(h) ? !!(h->flags & O_APPEND) : h->at_end;
+	}
+	return has_reader && is_log;
+}
+
 /* Adopt attr's generation or mark n as superseded, and return true if either
  * was necessary. Without open requests, the kernel cannot keep a version. */
 static bool track_generation(
@@ -118,7 +139,8 @@ static bool track_generation(
 	/* A late response describes an earlier generation. */
 	if (n->generation && attr->revision < a->last.revision)
 		return false;
-	if (!n->generation || a->is_replacing || fs->no_open) {
+	if (!n->generation || a->is_replacing || fs->no_open ||
+	    is_replaced_in_place(n)) {
 		n->generation = attr_generation(attr);
 		a->generation_revision = attr->revision;
 	} else {

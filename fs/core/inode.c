@@ -362,7 +362,8 @@ void inode_each_other(struct inode_table *t, const struct inode *self,
 	table_lock(t);
 	n = inode_hash_chain(&t->hash, INODE_BY_INO, self->ino);
 	for (; n; n = n->next[INODE_BY_INO]) {
-		if (n == self || n->ino != self->ino || n->kind != self->kind)
+		if (n == self || n->ino != self->ino || n->kind != self->kind ||
+		    n->space != self->space)
 			continue;
 		others = tally_realloc(others, (count + 1) * sizeof(*others));
 		others[count++] = n;

@@ -37,6 +37,21 @@ def test_readers_see_no_padding(here, there, is_remote):
     join(*readers)
 
 
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_reader_sees_a_change_that_keeps_size_and_mtime(here, there, is_replaced):
+    name = f"blobs/inplace.{is_replaced}"
+    put(f"{there}/{name}", b"one")
+    with opened(f"{here}/{name}", os.O_RDONLY) as fd:
+        if is_replaced:
+            put(f"{there}/{name}", b"one")
+        fcntl.flock(fd, fcntl.LOCK_SH)
+        assert os.pread(fd, 9, 0) == b"one"
+        mtime = os.fstat(fd).st_mtime_ns
+        put(f"{there}/{name}", b"two", os.O_WRONLY)
+        os.utime(f"{there}/{name}", ns=(mtime, mtime))
+        wait_for(lambda: os.pread(fd, 9, 0) == b"two", "the new content")
+
+
 class Drop:
     """A mount that waits in the kernel to drop a blob's pages. The proxy delays a read
     of the blob, which keeps them locked, and another process then makes `call`."""

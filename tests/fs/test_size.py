@@ -36,6 +36,27 @@ def name(here, there, space):
     return name
 
 
+@pytest.fixture(params=["before", "during"])
+def open_earlier(request, here, there):
+    """Opens a file, which another host then replaces with `body`. A writer whose open races with
+    that has an inode of its own, which /proc reproduces."""
+    def call(name, flags, body):
+        path = f"{here}/{name}"
+        put(path, b"old")
+        fd = os.open(path, flags if request.param == "before" else os.O_RDONLY)
+        here.catch_up()
+        put(f"{there}/{name}", body)
+        here.catch_up()
+        inode = os.stat(path).st_ino
+        if request.param == "during":
+            with opened(f"/proc/self/fd/{fd}", flags) as reopened:
+                os.dup2(reopened, fd)
+            assert os.fstat(fd).st_ino != inode
+        return fd
+
+    return call
+
+
 # Each takes a descriptor of the file, and the path of a lock beside it.
 LOCKS = {"flock": lambda fd, path: fcntl.flock(fd, fcntl.LOCK_EX),
          "lock_file": lambda fd, path: fcntl.flock(os.open(path, os.O_CREAT), fcntl.LOCK_EX),
@@ -68,79 +89,68 @@ def test_a_lock_does_not_begin_to_read_a_version(here, there, name):
 
 
 @pytest.mark.parametrize("lock", ["mkdir", "lock_file"])
-def test_an_earlier_descriptor_does_not_publish_a_truncation(here, there, name, lock):
+def test_an_earlier_descriptor_does_not_publish_a_truncation(here, there, open_earlier, name, lock):
     LOCKS[lock](None, f"{here}/{name}.lock")
-    with opened(f"{here}/{name}", os.O_RDWR) as earlier:
-        put(f"{there}/{name}", b"precious")
-        with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
-            os.fstat(earlier)
-            os.read(earlier, 1)
-            there.catch_up()
-            assert get(f"{there}/{name}") == b"precious"
+    earlier = open_earlier(name, os.O_RDWR, b"precious")
+    with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
+        os.fstat(earlier)
+        os.read(earlier, 1)
+        there.catch_up()
+        assert get(f"{there}/{name}") == b"precious"
 
 
 @pytest.mark.parametrize("lock", LOCKS)
-def test_an_earlier_descriptor_reads_half_of_an_overwrite_without_publishing_it(here, there, lock):
+def test_an_earlier_descriptor_reads_half_of_an_overwrite_without_publishing_it(
+        here, there, open_earlier, lock):
     name = f"blobs/{uuid.uuid4()}"
-    put(f"{here}/{name}", b"old")
-    with opened(f"{here}/{name}", os.O_RDWR) as earlier:
-        put(f"{there}/{name}", b"precious")
-        LOCKS[lock](earlier, f"{here}/{name}.lock")
-        with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC) as later:
-            for count in range(1, 4):
-                os.write(later, b"part")
-                assert send(earlier, 99, 0) == os.pread(earlier, 99, 0) == b"part" * count
-                assert os.lseek(earlier, 0, os.SEEK_END) == 4 * count
-                assert get(f"{there}/{name}") == b"precious"
+    earlier = open_earlier(name, os.O_RDWR, b"precious")
+    LOCKS[lock](earlier, f"{here}/{name}.lock")
+    with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC) as later:
+        for count in range(1, 4):
+            os.write(later, b"part")
+            assert send(earlier, 99, 0) == os.pread(earlier, 99, 0) == b"part" * count
+            assert os.lseek(earlier, 0, os.SEEK_END) == 4 * count
+            assert get(f"{there}/{name}") == b"precious"
 
 
 @pytest.mark.parametrize("flags", [os.O_RDONLY, os.O_RDWR])
 @pytest.mark.parametrize("lock", ["mkdir", "lock_file"])
-def test_a_follower_of_a_replaced_log_does_not_make_each_line_a_commit(here, there, lock, flags):
+def test_a_follower_of_a_replaced_log_does_not_make_each_line_a_commit(
+        here, open_earlier, lock, flags):
     name = f"blobs/{uuid.uuid4()}"
-    put(f"{here}/{name}", b"old")
-    with opened(f"{here}/{name}", APPEND) as log:
-        put(f"{there}/{name}", b"new")
-        LOCKS[lock](None, f"{here}/{name}.lock")
-        follower = os.open(f"{here}/{name}", flags)
-        for count in range(1, 101):
-            os.write(log, b".")
-            assert send(follower, 9999, 0) == os.pread(follower, 9999, 0) == b"new" + b"." * count
+    log = open_earlier(name, APPEND, b"new")
+    LOCKS[lock](None, f"{here}/{name}.lock")
+    follower = os.open(f"{here}/{name}", flags)
+    for count in range(1, 101):
+        os.write(log, b".")
+        assert send(follower, 9999, 0) == os.pread(follower, 9999, 0) == b"new" + b"." * count
+    os.close(log)
     assert int(os.getxattr(f"{here}/{name}", "user.tally.version")) < 20
 
 
 @pytest.mark.parametrize("publish", ["fsync", "close", "unlock", "rename", "link"])
-def test_publishing_a_file_includes_the_writes_of_an_earlier_descriptor(here, there, name, publish):
-    with opened(f"{here}/{name}", APPEND) as earlier:
-        put(f"{there}/{name}", b"new")
-        with opened(f"{here}/{name}", os.O_RDWR) as later:
-            os.write(earlier, b"er")
-            if publish == "fsync":
-                os.fsync(later)
-            elif publish == "close":
-                os.close(os.dup(later))
-            elif publish == "unlock":
-                fcntl.flock(later, fcntl.LOCK_EX)
-                fcntl.flock(later, fcntl.LOCK_UN)
-            else:
-                getattr(os, publish)(f"{here}/{name}", f"{here}/{name}.2")
-                name += ".2"
-            there.catch_up()
-            assert get(f"{there}/{name}") == b"newer"
+def test_publishing_a_file_includes_the_writes_of_an_earlier_descriptor(
+        here, there, open_earlier, name, publish):
+    earlier = open_earlier(name, APPEND, b"new")
+    with opened(f"{here}/{name}", os.O_RDWR) as later:
+        os.write(earlier, b"er")
+        if publish == "fsync":
+            os.fsync(later)
+        elif publish == "close":
+            os.close(os.dup(later))
+        elif publish == "unlock":
+            fcntl.flock(later, fcntl.LOCK_EX)
+            fcntl.flock(later, fcntl.LOCK_UN)
+        else:
+            getattr(os, publish)(f"{here}/{name}", f"{here}/{name}.2")
+            name += ".2"
+        there.catch_up()
+        assert get(f"{there}/{name}") == b"newer"
 
 
-def open_generations(here, there, name, *flags):
-    """Return descriptors of a file that another host has replaced between their opens."""
-    fds = []
-    for each in flags:
-        put(f"{there}/{name}", b"base")
-        here.catch_up()
-        fds.append(os.open(f"{here}/{name}", each))
-    return fds
-
-
-def test_simultaneous_writes_through_several_generations_are_shared(here, there, name):
-    fds = open_generations(here, there, name, *[os.O_RDWR] * 3)
+def test_simultaneous_writes_through_several_generations_are_shared(here, open_earlier, name):
+    fds = [open_earlier(name, os.O_RDWR, b"base") for _ in range(2)]
+    fds.append(os.open(f"{here}/{name}", os.O_RDWR))
     with ThreadPoolExecutor(3) as pool:
         for _ in range(10):
             byte = os.urandom(1)
@@ -149,7 +159,7 @@ def test_simultaneous_writes_through_several_generations_are_shared(here, there,
             os.fsync(fds[0])
 
 
-def test_overwrites_from_two_hosts_succeed_beside_earlier_writers(here, there, name):
+def test_overwrites_from_two_hosts_succeed_beside_earlier_writers(here, there, open_earlier, name):
     def write(fd):
         os.pwrite(fd, os.urandom(5000), 0)
         os.fsync(fd)
@@ -157,16 +167,17 @@ def test_overwrites_from_two_hosts_succeed_beside_earlier_writers(here, there, n
     def overwrite(mount):
         put(f"{mount}/{name}", os.urandom(5000))
 
-    others = [fork(repeat, write, fd) for fd in open_generations(here, there, name, *[os.O_RDWR] * 2)]
+    fds = open_earlier(name, os.O_RDWR, b"base"), os.open(f"{here}/{name}", os.O_RDWR)
+    others = [fork(repeat, write, fd) for fd in fds]
     others += [fork(repeat, overwrite, mount) for mount in (here, there)]
     for _ in range(50):
         overwrite(here)
     assert all(map(is_running, others))
 
 
-def test_a_removed_blob_retains_the_writes_of_an_earlier_descriptor(here, there):
+def test_a_removed_blob_retains_the_writes_of_an_earlier_descriptor(here, open_earlier):
     name = f"blobs/{uuid.uuid4()}"
-    log, reader = open_generations(here, there, name, APPEND, os.O_RDONLY)
+    log, reader = open_earlier(name, APPEND, b"base"), os.open(f"{here}/{name}", os.O_RDONLY)
     os.write(log, b"+log")
     os.unlink(f"{here}/{name}")
     os.close(log)
@@ -204,11 +215,23 @@ def test_a_follower_beside_a_writer_gets_the_content_that_its_size_describes(her
         os.pread(fd, 9999, offset)
         os.write(log, b"line")
         assert_same(os.pread(fd, 9999, offset), body[offset:] + b"line")
+        assert os.path.samestat(os.fstat(fd), os.stat(f"{here}/{name}"))  # or tail -F starts again
 
 
-def test_sendfile_sees_a_truncation_through_a_later_descriptor(here, there):
+def test_a_reader_retains_unsynced_writes_across_a_second_replacement(here, there, open_earlier):
     name = f"blobs/{uuid.uuid4()}"
-    earlier, _ = open_generations(here, there, name, os.O_RDWR, os.O_RDONLY)
+    reader = open_earlier(name, os.O_RDONLY, b"first")
+    fcntl.flock(reader, fcntl.LOCK_SH)
+    os.write(os.open(f"{here}/{name}", APPEND), b"+line")
+    assert os.pread(reader, 99, 0) == b"first+line"
+    put(f"{there}/{name}", b"second")
+    os.mkdir(f"{here}/{name}.lock")
+    assert os.pread(reader, 99, 0) == get(f"{here}/{name}")
+
+
+def test_sendfile_sees_a_truncation_through_a_later_descriptor(here, open_earlier):
+    name = f"blobs/{uuid.uuid4()}"
+    earlier = open_earlier(name, os.O_RDWR, b"base")
     assert send(earlier, 99, 0) == b"base"
     with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
         assert send(earlier, 99, 0) == b""
@@ -307,9 +330,8 @@ def test_sendfile_ends_where_a_locked_file_was_cut(here, there, name, lock):
             assert_same(send(fd, 1 << 20, 0), get(f"{there}/{name}"))
 
 
-def test_fstat_gives_the_kernel_what_an_earlier_descriptor_has_written(here, there, name):
-    earlier = os.open(f"{here}/{name}", APPEND)
-    put(f"{there}/{name}", b"new")
+def test_fstat_gives_the_kernel_what_an_earlier_descriptor_has_written(here, open_earlier, name):
+    earlier = open_earlier(name, APPEND, b"new")
     fcntl.flock(earlier, fcntl.LOCK_EX)
     later = os.open(f"{here}/{name}", os.O_RDWR)
     os.write(earlier, b"er")
