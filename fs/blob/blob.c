@@ -670,11 +670,11 @@ static int blob_truncate(
 
 /* --- reading */
 
-/* Return true if the attributes of an open blob without changes show a newer
- * version than its base. n->lock is held. */
+/* Return true if the attributes of an open blob show a newer version than its
+ * base. n->lock is held. */
 static bool has_outdated_base(const struct inode *n, const struct blob *b)
 {
-	if (!n->opens || !b->base || b->is_dirty)
+	if (!n->opens || !b->base)
 		return false;
 	return b->base->attr.revision < n->attr.last.revision;
 }
@@ -694,6 +694,19 @@ static int load_if_changed(struct fs *fs, struct caller *c, struct inode *n)
 	return 0;
 }
 
+/* Show other clients' changes beneath n's buffered writes. Without a lock, the
+ * buffer remains readable if that fails. The I/O lock is held. */
+static void try_update_base(
+    struct fs *fs, const struct caller *c, struct inode *n)
+{
+	struct caller impatient = *c;
+	int err;
+
+	impatient.no_wait = true;
+	err = commit_update_base(fs, &impatient, n);
+	(void)err; /* the commit reports it */
+}
+
 int blob_update(
     struct fs *fs, struct caller *c, struct inode *n, bool compares_attr)
 {
@@ -710,10 +723,12 @@ int blob_update(
 	err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 	if (err)
 		return err;
-	if (b->is_dirty && is_locked)
+	if (!b->is_dirty)
+		err = load_if_changed(fs, c, n);
+	else if (is_locked)
 		err = commit_update_base(fs, c, n);
 	else
-		err = load_if_changed(fs, c, n);
+		try_update_base(fs, c, n);
 	inode_end_io(n);
 	return n->is_removed ? 0 : err;
 }
@@ -1047,6 +1062,9 @@ static int open_version(
 		err = has_unverified_path(c, h)
 			  ? load_named(fs, c, n, reader)
 			  : load(fs, c, n, VERIFY_NOTHING);
+	else if (b->is_dirty && !n->is_removed &&
+		 (h->flags & O_ACCMODE) != O_WRONLY)
+		try_update_base(fs, c, n);
 	if ((!err || err == TALLY_ESTALE) && inode_is_stale(n) &&
 	    !(h->flags & O_CREAT))
 		err = open_stale(fs, c, h);

@@ -39,7 +39,10 @@ int commit_rebase(struct fs *fs, struct caller *c, struct inode *n)
 			shared_buf_unref(new);
 			return err;
 		}
-		pending_free(b->pending);
+		if (pending_size(d) < pending_size(b->pending))
+			pages_shrink(n, &b->pages, b->pending, pending_size(d));
+		else
+			pending_free(b->pending);
 		b->pending = d;
 		blob_set_dirty(n, true);
 	}

@@ -21,8 +21,8 @@ static int show_growth(struct caller *c, struct inode *n)
 
 	if (err)
 		return err;
-	if (!b->is_dirty)
-		pages_grow(n, &b->pages, chunk_list_of(b->base).size);
+	pages_grow(
+	    n, &b->pages, b->is_dirty ? b->size : chunk_list_of(b->base).size);
 	inode_end_io(n);
 	return 0;
 }
@@ -96,8 +96,7 @@ int blob_getattr(
 	b = n->data;
 	if (b && (b->is_dirty || (n->opens && b->base))) {
 		describe_content(n, b, &attr);
-		if (!b->is_dirty)
-			is_safe = pages_admit(n, &b->pages, attr.size);
+		is_safe = pages_admit(n, &b->pages, attr.size);
 		/* A drop would cancel the reply, and can only raise the size.
 		 */
 		is_safe |= attr.size <= n->kernel.size;

@@ -48,8 +48,8 @@ bool pages_admit(struct inode *n, struct pages *p, uint64_t size);
 /* Record that the content shrinks to size; take over its old state, or NULL. */
 void pages_shrink(
     struct inode *n, struct pages *p, struct pending *old, uint64_t size);
-/* Begin to give the kernel the size of the committed version, or of a
- * sibling's buffer, whose I/O lock then suffices. */
+/* Begin to give the kernel the size that another client has caused, or that of
+ * a sibling's buffer, whose I/O lock then suffices. */
 void pages_grow(struct inode *n, struct pages *p, uint64_t size);
 /* Begin to drop the pages after a change that the kernel cannot detect. */
 void pages_drop(struct inode *n, struct pages *p);

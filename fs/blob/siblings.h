@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Readers that opened a blob before another host replaced it have an inode of
- * their own (core/inode.h), as has a writer whose open raced with that. Such
- * siblings behave as if they had one buffer:
+ * A descriptor that was opened before another host replaced a blob has an inode
+ * of its own (core/inode.h). Such siblings behave as if they had one buffer:
  *
  * 1. A change first commits the other siblings, so only one of them has writes.
  * 2. The others read from its buffer, without committing it.

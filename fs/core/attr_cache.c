@@ -105,24 +105,22 @@ uint64_t attr_generation(const struct tally_attr *attr)
 	return attr->create_revision * TALLY_GENERATIONS + attr->generation;
 }
 
-/* Return true if a replacement from elsewhere changes n in place. A writer
- * needs the present size, so a blob's readers could not keep their pages. Those
- * of a value have snapshots, but must follow a log. n->lock is held. */
+/* Return true if a replacement from elsewhere changes n in place. Its readers
+ * must follow the writer's size, and with a second inode, tail -F would show
+ * the new content twice. Without readers, that inode protects later ones.
+ * n->lock is held. */
 static bool is_replaced_in_place(struct inode *n)
 {
-	bool has_reader = false, is_log = false;
+	bool has_reader = false, has_writer = false;
 
-	if (!handle_find_writer(n))
-		return false;
-	if (n->space == SPACE_BLOBS)
-		return true;
 	handle_each(h, n)
 	{
-		has_reader |= !handle_is_writable(h);
-		is_log |=
-		    handle_is_writable(h) ? !!(h->flags & O_APPEND) : h->at_end;
+		if (!handle_is_writable(h))
+			has_reader = true;
+		else if (!h->truncation)
+			has_writer = true;
 	}
-	return has_reader && is_log;
+	return has_reader && has_writer;
 }
 
 /* Adopt attr's generation or mark n as superseded, and return true if either

@@ -18,7 +18,7 @@
  *   pending     created here, and not stored yet
  *   current     it is the file's present generation; a replacement through this
  *               inode moves it to the next one, and so can any replacement
- *               while it has a writer (attr_cache.c:is_replaced_in_place)
+ *               while it has both a writer and a reader
  *   superseded  the file was replaced by other means. The inode is detached,
  *               and the next lookup creates another. Readers keep the old
  *               content; writes, attribute changes and locks reach the file.

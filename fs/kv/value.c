@@ -22,8 +22,8 @@
  *
  * 1. An inode changes its generation only during a replacement of its own,
  *    which change() brackets with attr_cache_set_replacing(). A new generation
- *    seen at any other time supersedes it. The exceptions are a rebind, a log
- *    that is being written and followed, and a mount without open requests,
+ *    seen at any other time supersedes it. The exceptions are a rebind, a file
+ *    with both a writer and a reader, and a mount without open requests,
  *    which has no handles to protect.
  * 2. A read never moves its handle to an older revision, because can_advance()
  *    refuses a response that a newer one has overtaken.

@@ -36,22 +36,18 @@ def name(here, there, space):
     return name
 
 
-@pytest.fixture(params=["before", "during"])
+@pytest.fixture(params=["alone", "followed"])
 def open_earlier(request, here, there):
-    """Opens a file, which another host then replaces with `body`. A writer whose open races with
-    that has an inode of its own, which /proc reproduces."""
+    """Opens a file, which another host then replaces with `body`. Only if it has both a writer
+    and a reader does it keep its inode."""
     def call(name, flags, body):
-        path = f"{here}/{name}"
-        put(path, b"old")
-        fd = os.open(path, flags if request.param == "before" else os.O_RDONLY)
+        put(f"{there}/{name}", b"old")
         here.catch_up()
+        fd = os.open(f"{here}/{name}", flags)
+        if request.param == "followed":
+            os.open(f"{here}/{name}", os.O_RDONLY)
         put(f"{there}/{name}", body)
         here.catch_up()
-        inode = os.stat(path).st_ino
-        if request.param == "during":
-            with opened(f"/proc/self/fd/{fd}", flags) as reopened:
-                os.dup2(reopened, fd)
-            assert os.fstat(fd).st_ino != inode
         return fd
 
     return call
@@ -216,6 +212,31 @@ def test_a_follower_beside_a_writer_gets_the_content_that_its_size_describes(her
         os.write(log, b"line")
         assert_same(os.pread(fd, 9999, offset), body[offset:] + b"line")
         assert os.path.samestat(os.fstat(fd), os.stat(f"{here}/{name}"))  # or tail -F starts again
+
+
+def test_an_idle_writer_does_not_expose_later_readers_to_replacements(here, there, name):
+    os.open(f"{here}/{name}", APPEND)
+    put(f"{there}/{name}", b"first")
+    here.catch_up()
+    reader = os.open(f"{here}/{name}", os.O_RDONLY)
+    put(f"{there}/{name}", b"second")
+    here.catch_up()
+    assert os.pread(reader, 99, 0) == b"first"
+
+
+@pytest.mark.parametrize("change", [APPEND, os.O_WRONLY, os.O_WRONLY | os.O_TRUNC])
+@pytest.mark.parametrize("size", [0, 2, 5000])
+def test_unsynced_writes_do_not_hide_other_hosts_changes(here, there, change, size):
+    name = f"blobs/{uuid.uuid4()}"
+    put(f"{here}/{name}", b"base")
+    log, _ = (os.open(f"{here}/{name}", flags) for flags in (APPEND, os.O_RDONLY))
+    there.catch_up()
+    os.write(log, b"+line")
+    put(f"{there}/{name}", os.urandom(size), change)
+    there.catch_up()
+    seen = get(f"{here}/{name}")
+    os.fsync(log)
+    assert_same(seen, get(f"{there}/{name}"))
 
 
 def test_a_reader_retains_unsynced_writes_across_a_second_replacement(here, there, open_earlier):
