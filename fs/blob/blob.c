@@ -694,14 +694,18 @@ static int load_if_changed(struct fs *fs, struct caller *c, struct inode *n)
 	return 0;
 }
 
-/* Show other clients' changes beneath n's buffered writes. Without a lock, the
- * buffer remains readable if that fails. The I/O lock is held. */
+/* Show other clients' changes beneath n's buffered writes. A large buffer waits
+ * for its commit, or each stat(2) could upload it again. The I/O lock is held.
+ */
 static void try_update_base(
     struct fs *fs, const struct caller *c, struct inode *n)
 {
+	const struct blob *b = blob_of(n);
 	struct caller impatient = *c;
 	int err;
 
+	if (edits_span(&b->edits, b->size) > BLOB_CHUNK)
+		return;
 	impatient.no_wait = true;
 	err = commit_update_base(fs, &impatient, n);
 	(void)err; /* the commit reports it */

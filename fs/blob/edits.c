@@ -54,6 +54,16 @@ static int copy_range(struct caller *c, struct pending *from, struct range r,
 	return err;
 }
 
+uint64_t edits_span(const struct edits *e, uint64_t size)
+{
+	const struct ranges *w = &e->written;
+	const uint64_t appended = e->appends ? size - e->append_offset : 0;
+
+	if (!w->count)
+		return appended;
+	return appended + w->items[w->count - 1].end - w->items[0].start;
+}
+
 int edits_rebase(
     struct edits *e, struct caller *c, struct pending *from, struct pending *to)
 {

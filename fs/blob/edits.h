@@ -29,5 +29,8 @@ void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append);
 /* Apply the changes made in "from" to "to". On success e describes "to". */
 int edits_rebase(struct edits *e, struct caller *c, struct pending *from,
     struct pending *to) TALLY_MUST_CHECK;
+/* Return the bytes appended to content that now has this size, plus the
+ * distance between the other writes. That bounds the cost of edits_rebase(). */
+uint64_t edits_span(const struct edits *e, uint64_t size);
 
 #endif

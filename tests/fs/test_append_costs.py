@@ -183,3 +183,14 @@ def test_append_across_a_failover(cluster, hosts):
         cluster[2].kill()
     assert_same(get(there), data + b"1line\n")
     cluster[2].start()
+
+
+def test_readers_do_not_store_a_large_buffer_again_after_each_remote_append(sandbox, node):
+    here, there = (Mount(sandbox, node, name).start().path / "blobs/log" for name in "ab")
+    with opened(here, APPEND) as fd:
+        os.write(fd, os.urandom(4 * CHUNK))
+        for _ in range(8):
+            put(there, b".", APPEND)
+            os.close(os.open(here, os.O_RDONLY))
+    assert len(list(node.data.glob("blobs/??/*"))) <= 8 + 2 * 5  # the commit shifts it once
+    assert len(get(there)) == 4 * CHUNK + 8
