@@ -609,10 +609,27 @@ bool entry_must_verify_path(const struct caller *c, const struct inode *n)
 	       !inode_is_stale(n);
 }
 
+/* Detach the directories above n that have lost their paths. The feed may not
+ * have reported that, and each link and file below them would otherwise cost a
+ * call another refusal. */
+static void verify_ancestors(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct inode *dir = inode_parent(fs->inodes, n);
+
+	while (!dir->row && verify_name(fs, c, dir) == TALLY_ESTALE) {
+		struct inode *parent = inode_parent(fs->inodes, dir);
+
+		inode_put(fs->inodes, dir);
+		dir = parent;
+	}
+	inode_put(fs->inodes, dir);
+}
+
 int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf *known, struct tally_buf *head, struct shared_buf **out)
 {
 	struct remote_at at;
+	int err;
 
 	if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at)) {
 		/* The repeated call may need a GETATTR, to rebind n. */
@@ -622,7 +639,10 @@ int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
 	at.ino = n->ino;
 	at.head = head;
 	at.consistency = REMOTE_PREFER_NEWEST;
-	return read_at(fs, c, n, &at, known, out);
+	err = read_at(fs, c, n, &at, known, out);
+	if (err == TALLY_ESTALE && n->kind == TALLY_KIND_SYMLINK)
+		verify_ancestors(fs, c, n);
+	return err;
 }
 
 int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,

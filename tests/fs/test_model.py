@@ -249,7 +249,6 @@ class Trees:
             "append": lambda p: put(p, body, APPEND),
             "unlink": os.unlink,
             "rmdir": os.rmdir,
-            "symlink": lambda p: os.symlink("a/b", p),
             "chmod": lambda p: os.chmod(p, mode),
             "truncate": lambda p: os.truncate(p, size),
             "utime": lambda p: (os.utime(p, ns=(0, 12345)), os.stat(p).st_mtime_ns),
@@ -259,7 +258,7 @@ class Trees:
         }
         name = self.random.choice(
             ["write", "append", "truncate", "stat", "read"] if self.shares_files else list(calls))
-        suits = {"write": is_writable, "append": is_writable, "symlink": is_free,
+        suits = {"write": is_writable, "append": is_writable,
                  "truncate": os.path.isfile, "read": os.path.isfile,
                  "rmdir": os.path.isdir, "listdir": os.path.isdir}
         paths = self.paths(suits.get(name, os.path.lexists))
@@ -273,6 +272,13 @@ class Trees:
 
     def make_directory(self):
         self.both("mkdir", os.mkdir, self.paths(is_free))
+
+    def make_symlink(self):
+        """Its target usually exists, so that later paths lead through it."""
+        paths = self.paths(is_free)
+        directory = os.path.dirname(paths[0])
+        target, = self.paths(os.path.exists, [directory])
+        self.both("symlink", os.symlink, [os.path.relpath(target, directory)] * 2, paths)
 
     def use_two_names(self):
         exists, is_dir, is_file = os.path.lexists, os.path.isdir, os.path.isfile
@@ -354,7 +360,7 @@ class Trees:
         else:
             weights = {self.use_name: 40, self.use_two_names: 40, self.make_directory: 5,
                        self.open_file: 5, self.use_handle: 15, self.close_file: 3,
-                       self.open_directory: 4, self.save_or_revert: 1.5}
+                       self.open_directory: 4, self.make_symlink: 6, self.save_or_revert: 1.5}
             if self.random.random() < (0.2 if self.handles else 0.6):
                 self.change_host()
         action, = self.random.choices(list(weights), weights.values())

@@ -13,6 +13,12 @@ from tallytest.mount import Mount, start_remote
 
 
 @pytest.fixture
+def uncached(sandbox, here):
+    """A mount that is not told of a move. It is new, so that none of its names is contended."""
+    return Mount(sandbox, here.node, "uncached", "cache=none").start()
+
+
+@pytest.fixture
 def top(here, space):
     """A directory with a/b in it, which is the working directory."""
     path = tempfile.mkdtemp(dir=f"{here}/{space}")
@@ -115,15 +121,27 @@ def test_the_rights_at_the_old_path_do_not_matter(sandbox, remote_cluster, succe
     assert os.listdir() == ["new"]
 
 
-def test_both_the_directory_and_the_other_name_of_a_link_move(sandbox, here, top, move):
+def test_both_the_directory_and_the_other_name_of_a_link_move(here, uncached, top, move):
     """Each costs a mount without a feed one refusal, and the kernel repeats a call only once."""
     put(f"{top}/first", b"old")
     os.link(f"{top}/first", "second")
-    uncached = top.replace(str(here), str(Mount(sandbox, here.node, "none", "cache=none").start()))
-    os.chdir(f"{uncached}/a/b")
-    os.stat(f"{uncached}/first")
+    top = top.replace(str(here), str(uncached))
+    os.chdir(f"{top}/a/b")
+    os.stat(f"{top}/first")
     move("first", "third")
     move("a/b", "b")
-    assert not os.path.exists(f"{uncached}/a/b")
+    assert not os.path.exists(f"{top}/a/b")
     os.truncate("second", 1)
-    assert get(f"{uncached}/third") == b"o"
+    assert get(f"{top}/third") == b"o"
+
+
+@pytest.mark.parametrize("moved", ["a", "a/b"])
+@pytest.mark.parametrize("call", [
+    os.stat, get, lambda path: put(path, b"x", APPEND), lambda path: os.chmod(path, 0o600),
+], ids=["stat", "read", "append", "chmod"])
+def test_symbolic_links_are_followed_after_an_unreported_move(here, uncached, top, move, moved, call):
+    """One refusal must suffice for all links on the way, and for the file."""
+    run("sh", "-ec", "mkdir c d; touch d/file; ln -s ../second c/first; ln -s d/file second")
+    os.chdir(f"{top.replace(str(here), str(uncached))}/a/b")
+    move(moved, "elsewhere")
+    call("c/first")

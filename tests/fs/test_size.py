@@ -47,7 +47,6 @@ def open_earlier(request, here, there):
         if request.param == "followed":
             os.open(f"{here}/{name}", os.O_RDONLY)
         put(f"{there}/{name}", body)
-        here.catch_up()
         return fd
 
     return call
@@ -146,6 +145,7 @@ def test_publishing_a_file_includes_the_writes_of_an_earlier_descriptor(
 
 def test_simultaneous_writes_through_several_generations_are_shared(here, open_earlier, name):
     fds = [open_earlier(name, os.O_RDWR, b"base") for _ in range(2)]
+    here.catch_up()
     fds.append(os.open(f"{here}/{name}", os.O_RDWR))
     with ThreadPoolExecutor(3) as pool:
         for _ in range(10):
@@ -253,6 +253,7 @@ def test_a_reader_retains_unsynced_writes_across_a_second_replacement(here, ther
 def test_sendfile_sees_a_truncation_through_a_later_descriptor(here, open_earlier):
     name = f"blobs/{uuid.uuid4()}"
     earlier = open_earlier(name, os.O_RDWR, b"base")
+    here.catch_up()
     assert send(earlier, 99, 0) == b"base"
     with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
         assert send(earlier, 99, 0) == b""
