@@ -32,7 +32,10 @@ struct blob_file {
 	struct reader *reader;
 	struct chunk_keepalive_entry retained;
 	uint64_t generation; /* when it was opened */
-	bool has_lost; /* writes, to a removal; protected by the I/O lock */
+
+	/* Protected by the I/O lock. */
+	bool has_lost;   /* writes, to a removal */
+	bool is_flushed; /* close(2) has finished since its last write */
 };
 
 struct blob *blob_of(struct inode *n)
@@ -582,6 +585,7 @@ static int blob_write(
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
+	struct blob_file *f = h->data;
 	uint64_t size;
 	bool may_grow;
 	int err;
@@ -590,6 +594,7 @@ static int blob_write(
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
+	f->is_flushed = false;
 	err = begin_change(fs, c, n);
 	may_grow = !err && !w->is_mapping; /* the kernel serializes these */
 	if (may_grow)
@@ -881,6 +886,7 @@ static int flush_sibling(struct fs *fs, struct caller *c, struct inode *n)
 static int blob_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
+	struct blob_file *f = h->data;
 	const int first =
 	    writeback_sync_siblings(fs, c, h->inode, flush_sibling);
 	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
@@ -889,12 +895,14 @@ static int blob_flush(
 	if (err)
 		return err;
 	err = commit_on_close(fs, c, h, false);
+	f->is_flushed = err != TALLY_EINTR;
 	inode_end_io(h->inode);
 	return err ? err : first;
 }
 
 static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 {
+	const struct blob_file *f = h->data;
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
 	int err;
@@ -908,7 +916,9 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	err = commit_on_close(fs, c, h, true);
+	/* close(2) has returned, so the buffer may be the next writer's. */
+	if (!f->is_flushed || h->truncation)
+		err = commit_on_close(fs, c, h, true);
 	if (n->is_removed
 		? n->opens == 1 && !siblings_are_open(fs, n)
 		: blob_count_writers(n) == 1 && (err || !b->is_dirty)) {

@@ -6,6 +6,7 @@ import fcntl
 import glob
 import itertools
 import os
+import socket
 
 import pytest
 
@@ -71,6 +72,24 @@ def test_data_reported_as_failed_is_never_stored(here):
         fails(errno.EDQUOT, os.close, fd)
         assert cat("final") == b"old"
         assert here.stored("blobs", "final") == b"old"
+
+
+@pytest.mark.parametrize("quota", [False, True])
+def test_a_late_release_leaves_the_next_writers_data_alone(here, there, quota):
+    """close(2) does not wait for FUSE's RELEASE. A descriptor in transit delays it further."""
+    sender, receiver = socket.socketpair()
+    with sender, opened("late", CREATE) as fd:
+        os.write(fd, b"old")
+        socket.send_fds(sender, [b"."], [fd])
+    with opened("late", CREATE) as fd:
+        os.write(fd, b"one half")
+        with here.quota_reached() if quota else contextlib.nullcontext():
+            receiver.close()
+            for _ in range(10):  # nothing shows when the mount has served it
+                there.catch_up()
+                assert here.stored("blobs", "late") == b"old"
+        os.write(fd, b", and the other")
+    assert here.stored("blobs", "late") == b"one half, and the other"
 
 
 @contextlib.contextmanager
