@@ -112,20 +112,13 @@ uint64_t attr_generation(const struct tally_attr *attr)
 static bool is_replaced_in_place(struct inode *n)
 {
 	bool has_reader = false, has_writer = false;
-	/* An unread value remains in its snapshot, unless it is a log. */
-	bool is_followed = n->space == SPACE_BLOBS;
 
 	handle_each(h, n)
 	{
-		if (!handle_is_writable(h)) {
-			has_reader = true;
-			is_followed |= h->was_read;
-		} else if (!h->truncation) {
-			has_writer = true;
-			is_followed |= (h->flags & O_ACCMODE) == O_WRONLY;
-		}
+		has_reader |= !handle_is_writable(h);
+		has_writer |= handle_is_writable(h) && !h->truncation;
 	}
-	return has_reader && has_writer && is_followed;
+	return has_reader && has_writer;
 }
 
 /* Adopt attr's generation or mark n as superseded, and return true if either

@@ -382,9 +382,9 @@ def test_writers_and_locks_stay_with_the_file(writer, near, space):
         assert near.stored(space, "shared") == b"the new one\n" + LINE
         wait_for_content(path, b"the new one\n" + LINE)
         assert os.pread(fd, 99, 0) == b"the new one\n" + LINE
-        # The kernel has one size for both, and reads a blob only up to it.
+        # The kernel has one size for both, so the reader has the content that it describes.
         assert os.lseek(reader, 0, os.SEEK_END) == 12 + len(LINE)
-        assert os.pread(reader, 4, 0) == (b"old\n" if space == "keys" else b"the ")
+        assert os.pread(reader, 4, 0) == b"the "
         fcntl.flock(fd, fcntl.LOCK_UN)
         fcntl.flock(reader, fcntl.LOCK_SH)
         assert os.pread(reader, 99, 0) == b"the new one\n" + LINE
