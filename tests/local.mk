@@ -245,6 +245,8 @@ check_DATA += $(check_tools)
 # integ/copies.sh runs its workload.
 check_DATA += %D%/unit/src/repo/test_copies
 CLEANFILES += $(check_tools)
+clean-local:
+	rm -rf tests/pycache
 EXTRA_DIST += tests/tiers
 # Automake generates these only for "all" and "check", not for a single test.
 .PHONY: built-sources

@@ -396,6 +396,7 @@ def test_clients_spread_over_the_nodes(site, sandbox, monkeypatch, kind):
     assert any(both_are_used() for _ in range(30))
 
 
+@pytest.mark.full
 def test_fork_beside_threads(site, sandbox):
     def forks(client):
         works(client)

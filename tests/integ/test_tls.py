@@ -116,6 +116,7 @@ def test_an_abandoned_handshake_is_skipped(node):
     assert awaited.recv(1) and not split.recv(1) and not whole.recv(1)
 
 
+@pytest.mark.full
 def test_requests_precede_handshakes(node):
     """The processor time in the node's own response shows how many it had performed."""
     cpu = "process_cpu_seconds_total"

@@ -1,6 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Run shellcheck on every shell script.
+# Run shellcheck on the shell scripts. The tests' own take three minutes, so
+# except for their libraries they need TEST_FULL=1, as in `contrib/check lint`.
 #
 # It would analyse a library again for each script that sources it. It therefore
 # runs in a directory where each library is replaced by a summary.
@@ -43,6 +44,7 @@ while read -r library; do
 	summarize "$library" >"$work/summaries/$library"
 done <"$work/libraries"
 
+[ "${TEST_FULL-}" = 1 ] || sed -i '\| tests/.*/|{ \| tests/lib/|!d }' "$work/scripts"
 cd "$work/summaries"
 status=0
 for shell in sh dash bash; do

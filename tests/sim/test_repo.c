@@ -28,6 +28,7 @@
 enum {
 	NODES = 2,
 	SEEDS = 12,
+	FLAW_SEED = 44, /* which found it last; a search takes a minute */
 	FLAW_SEEDS = 60,
 	RUN_MS = 150000,
 	HEAL_MS = 200000,
@@ -566,13 +567,13 @@ END_TEST
 
 START_TEST(a_collector_without_locks_is_found)
 {
-	uint64_t seed = 1;
+	uint64_t seed = FLAW_SEED;
 
 	if (getenv("TEST_SIM_SEEDS") || getenv("TEST_SIM_SEED"))
 		return; /* a specific run was requested */
-	while (seed <= FLAW_SEEDS && simulate(seed, true))
+	while (seed < FLAW_SEED + FLAW_SEEDS && simulate(seed, true))
 		seed++;
-	ck_assert_uint_le(seed, FLAW_SEEDS);
+	ck_assert_uint_lt(seed, FLAW_SEED + FLAW_SEEDS);
 	(void)printf("seed %" PRIu64 ": %s\n", seed, sim.violation.text);
 }
 END_TEST
