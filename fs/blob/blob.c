@@ -32,10 +32,7 @@ struct blob_file {
 	struct reader *reader;
 	struct chunk_keepalive_entry retained;
 	uint64_t generation; /* when it was opened */
-
-	/* Protected by the I/O lock. */
-	bool has_lost;   /* writes, to a removal */
-	bool is_flushed; /* close(2) has finished since its last write */
+	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
 
 struct blob *blob_of(struct inode *n)
@@ -551,6 +548,7 @@ static int write_pending(
 		b->is_checked = false;
 	if (w->done || (!err && end > old_size))
 		edits_write(&b->edits, offset, w->done, w->appends);
+	b->edits.is_mapped |= w->is_mapping;
 	b->is_owed |= w->done && !n->is_removed;
 	if (w->done || pending_size(b->pending) != old_size)
 		blob_set_dirty(n, true);
@@ -585,7 +583,6 @@ static int blob_write(
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
-	struct blob_file *f = h->data;
 	uint64_t size;
 	bool may_grow;
 	int err;
@@ -594,7 +591,6 @@ static int blob_write(
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	f->is_flushed = false;
 	err = begin_change(fs, c, n);
 	may_grow = !err && !w->is_mapping; /* the kernel serializes these */
 	if (may_grow)
@@ -886,7 +882,6 @@ static int flush_sibling(struct fs *fs, struct caller *c, struct inode *n)
 static int blob_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
-	struct blob_file *f = h->data;
 	const int first =
 	    writeback_sync_siblings(fs, c, h->inode, flush_sibling);
 	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
@@ -895,14 +890,22 @@ static int blob_flush(
 	if (err)
 		return err;
 	err = commit_on_close(fs, c, h, false);
-	f->is_flushed = err != TALLY_EINTR;
 	inode_end_io(h->inode);
 	return err ? err : first;
 }
 
+/* close(2) does not wait for a release, so the buffer may be the next writer's.
+ * Return true if no other close(2) would store it. */
+static bool is_due_at_release(struct inode *n)
+{
+	const struct blob *b = blob_of(n);
+
+	return blob_count_writers(n) <= 1 || b->edits.is_mapped ||
+	       has_only_truncation(b);
+}
+
 static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 {
-	const struct blob_file *f = h->data;
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
 	int err;
@@ -916,8 +919,7 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	/* close(2) has returned, so the buffer may be the next writer's. */
-	if (!f->is_flushed || h->truncation)
+	if (is_due_at_release(n))
 		err = commit_on_close(fs, c, h, true);
 	if (n->is_removed
 		? n->opens == 1 && !siblings_are_open(fs, n)

@@ -12,6 +12,7 @@
 
 /* All zero is an empty record. */
 struct edits {
+	bool is_mapped; /* some were made through a shared mapping */
 	bool truncates;
 	uint64_t truncated_size;
 	struct ranges written; /* at fixed offsets */

@@ -75,11 +75,13 @@ def test_data_reported_as_failed_is_never_stored(here):
 
 
 @pytest.mark.parametrize("quota", [False, True])
-def test_a_late_release_leaves_the_next_writers_data_alone(here, there, quota):
+@pytest.mark.parametrize("first", [b"old", b""])
+def test_a_late_release_leaves_the_next_writers_data_alone(here, there, first, quota):
     """close(2) does not wait for FUSE's RELEASE. A descriptor in transit delays it further."""
+    put("late", b"old")
     sender, receiver = socket.socketpair()
     with sender, opened("late", CREATE) as fd:
-        os.write(fd, b"old")
+        os.write(fd, first)
         socket.send_fds(sender, [b"."], [fd])
     with opened("late", CREATE) as fd:
         os.write(fd, b"one half")

@@ -238,6 +238,25 @@ def test_stat_does_not_discard_changes_to_a_mapping(here, there, space):
     wait_for_content(f"{there}/{f}", b"m" * 8192)
 
 
+@needs_mappings
+def test_unmapping_stores_a_blob_beside_another_writer(here):
+    def change_and_exit():
+        mapping = mmap.mmap(os.open(path, os.O_RDWR), 3)
+        os.closerange(3, 1024)
+        mapping[:] = b"new"
+        os._exit(0)
+
+    def is_stored():
+        os.pwrite(other, b".", 3)  # postpones the timer's commit, for up to 30 seconds
+        return here.stored("blobs", "unmapped") == b"new."
+
+    path = f"{here}/blobs/unmapped"
+    put(path, b"old.")
+    other = os.open(path, os.O_WRONLY)
+    join(fork(change_and_exit))
+    wait_for(is_stored, "the commit", 20)
+
+
 # Blobs are created at once, so this concerns only keys/.
 @pytest.mark.root
 def test_pending_creation_gives_no_access_to_the_file_of_another_user(here, there):
