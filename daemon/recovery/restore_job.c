@@ -251,6 +251,8 @@ static int preview(struct restore_job *j)
 	j->commit.undo.targets = tally_buf_bytes(&j->targets);
 	err = undo_preview_make(v, j->host, j->diff.live, &plan);
 	j->commit.undo.targets = none;
+	if (!err)
+		err = undo_preview_check_locks(v, j->diff.live, &plan);
 	if (!err && v->summary.n[UNDO_F_PROBLEM]) {
 		const int refusal =
 		    undo_explain(&j->commit, &v->summary, j->msg);
@@ -484,6 +486,7 @@ static void report(struct restore_job *j, struct tally_buf *out)
 	json_begin(&w, out);
 	json_bytes(&w, "source", tally_bytes_str(j->source.name));
 	json_u64(&w, "source_revision", j->source.revision);
+	restore_facts_warn(&j->facts, j->preview.lock_warning.text);
 	restore_facts_put_json(&j->facts, j->host->opts.store, j->commit.tenant,
 	    j->commit.key, cluster_clock_ns(), &w);
 	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);

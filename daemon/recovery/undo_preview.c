@@ -71,6 +71,52 @@ static int list_gaps(
 	return err ? err : v->gaps.json.err;
 }
 
+struct holder_search {
+	const struct cmd_fence *own;
+	uint32_t tenant;
+};
+
+static int on_session(const struct lock_session *s, void *arg)
+{
+	const struct holder_search *search = arg;
+
+	if (s->id == search->own->session || s->id == search->own->job)
+		return 0;
+	return s->held && s->tenant == search->tenant ? TALLY_ELOCKED : 0;
+}
+
+static void warn_of_locks(struct undo_preview *v)
+{
+	static const char introduction[] =
+	    "jobs that hold locks will not notice the restore, and can "
+	    "overwrite it; stop or restart those that use these files; see";
+	const struct tally_errmsg was = v->lock_warning;
+
+	(void)tally_fail(&v->lock_warning, 0, "%s%s `tally lock list -t %.*s`",
+	    was.text, *was.text ? "," : introduction, (int)v->name.len,
+	    (const char *)v->name.p);
+}
+
+int undo_preview_check_locks(
+    struct undo_preview *v, struct store_txn *t, const struct undo_plan *p)
+{
+	struct holder_search search = {.own = &v->cmd->fence};
+	int err = 0;
+
+	for (size_t n = 0; !err && n < p->count; n++) {
+		const struct undo_item *i = &p->items[n];
+
+		if (!i->action || undo_tenant(i) == search.tenant)
+			continue;
+		search.tenant = undo_tenant(i);
+		err = query_sessions(t, on_session, &search);
+		if (err == TALLY_ELOCKED &&
+		    !(err = undo_preview_name(v, t, search.tenant)))
+			warn_of_locks(v);
+	}
+	return err;
+}
+
 /* Return true if the leader is known to refuse growth for lack of disk space.
  */
 static bool is_disk_full(struct host *h, const struct node_view *node)

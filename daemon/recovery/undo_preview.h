@@ -23,6 +23,7 @@ struct undo_preview {
 	bool needs_space; /* a full store or disk does not admit the command */
 	uint64_t writes;  /* see cmd_undo.planned_writes */
 	struct undo_list changes, conflicts, gaps;
+	struct tally_errmsg lock_warning; /* may be empty */
 
 	uint32_t named; /* the tenant whose name is cached */
 	struct tally_bytes name;
@@ -36,6 +37,10 @@ void undo_preview_fini(struct undo_preview *v);
  * undo_plan_make. The caller calls undo_plan_fini in any case. */
 int undo_preview_make(struct undo_preview *v, struct host *h,
     struct store_txn *t, struct undo_plan *out) TALLY_MUST_CHECK;
+/* Set v->lock_warning if others hold locks in a tenant that the plan changes. A
+ * lock can protect any file, so all of them count. Returns a store error. */
+int undo_preview_check_locks(struct undo_preview *v, struct store_txn *t,
+    const struct undo_plan *p) TALLY_MUST_CHECK;
 /* Set v->name to the name of a tenant in the plan. It is valid as long as t. */
 int undo_preview_name(
     struct undo_preview *v, struct store_txn *t, uint32_t id) TALLY_MUST_CHECK;

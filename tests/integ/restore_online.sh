@@ -128,6 +128,26 @@ test_a_dry_run_reports_a_lock() {
 	wait $holder
 }
 
+test_a_restore_warns_of_running_jobs() {
+	tally lock app/a -- sh -c 'touch running; until [ -e finish ]; do sleep 0.1; done' &
+	holder=$!
+	wait_for test -e running
+	for source in "$full" full.tar "archive --revision $old_revision"; do
+		wait_for is_archived
+		# shellcheck disable=SC2086 # several words
+		set -- --from $source
+		for mode in --dry-run --yes; do
+			expect_status 0 tally restore "$@" -t default $mode
+			expect_match 'warning: .*tally lock list -t default' "$work/err"
+		done
+		undo_to_new
+		tally restore "$@" -t shop --dry-run --json | jq -e 'has("warning") | not'
+	done
+	touch finish
+	wait $holder
+	tally lock app/a -- tally restore "$full" --dry-run --json | jq -e 'has("warning") | not'
+}
+
 test_a_dry_run_reports_a_lost_chunk() {
 	before=$(revision)
 	head -c 50000 /dev/urandom | tally blob put small -

@@ -472,6 +472,8 @@ static int preview(struct run *r)
 	struct undo_plan p;
 	int err = undo_preview_make(&r->preview, r->undo->host, r->txn, &p);
 
+	if (!err && r->cmd->type == CMD_RESTORE)
+		err = undo_preview_check_locks(&r->preview, r->txn, &p);
 	r->has_items = p.count > 0;
 	for (size_t i = 0; !err && i < p.count; i++)
 		err = list_blob(r, &p, &p.items[i]);
@@ -706,6 +708,7 @@ static int describe(struct run *r)
 	if (!f->time_ns)
 		f->time_ns = cluster_clock_ns();
 	restore_facts_warn(f, u->backup.warning.text);
+	restore_facts_warn(f, r->preview.lock_warning.text);
 	return err;
 }
 
