@@ -106,7 +106,8 @@ void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision)
 	(void)pthread_mutex_unlock(&b->lock);
 }
 
-struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid)
+struct barrier_file *barrier_select_files(
+    struct fs *fs, barrier_select_fn *is_selected, const void *arg)
 {
 	struct barrier *b = fs->barrier;
 	struct barrier_file *files;
@@ -123,19 +124,29 @@ struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid)
 	{
 		const struct handle *h =
 		    list_of(p, struct handle, barrier_link);
-		bool keeps_old;
+		bool is_wanted;
 
-		if (h->uid != uid && h->uid != 0)
-			continue;
 		inode_lock(h->inode);
-		keeps_old = handle_reads_old_generation(h);
+		is_wanted = is_selected(h, arg);
 		inode_unlock(h->inode);
-		if (!keeps_old)
+		if (is_wanted)
 			files[count++] = (struct barrier_file){
 			    inode_ref(fs->inodes, h->inode), h->view};
 	}
 	(void)pthread_mutex_unlock(&b->lock);
 	return files;
+}
+
+static bool may_be_protected(const struct handle *h, const void *uid)
+{
+	if (h->uid != *(const uint32_t *)uid && h->uid != 0)
+		return false;
+	return !handle_reads_old_generation(h);
+}
+
+struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid)
+{
+	return barrier_select_files(fs, may_be_protected, &uid);
 }
 
 int barrier_sync(struct fs *fs, struct caller *c)

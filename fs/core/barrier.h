@@ -35,9 +35,14 @@ struct barrier_file {
 	unsigned view;
 };
 
-/* Return the files that a lock of this user may protect: those that it or root
- * has opened, unless the descriptor keeps replaced content. The last opened is
- * first. The caller releases each inode, and frees the array. */
+/* Is called with the lock of h's inode. */
+typedef bool barrier_select_fn(const struct handle *h, const void *arg);
+/* Return the files of the selected handles. The last opened is first. The
+ * caller releases each inode, and frees the array. */
+struct barrier_file *barrier_select_files(
+    struct fs *fs, barrier_select_fn *is_selected, const void *arg);
+/* The same for the files that a lock of this user may protect: those that it or
+ * root has opened, unless the descriptor keeps replaced content. */
 struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid);
 
 /* Record that RELEASE has arrived for h, before the next request is read. */

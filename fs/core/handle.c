@@ -68,6 +68,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	h->flags = flags;
 	h->session = flags & O_TRUNC ? c->fence.session : 0;
 	h->job = flags & O_TRUNC ? c->fence.job : 0;
+	h->job_uid = c->fence.job_uid;
 	h->has_private_record = is_private;
 	err = n->ops->open ? n->ops->open(fs, c, h) : TALLY_EPERM;
 	if (err) {

@@ -29,6 +29,7 @@ struct handle {
 	char *groups;     /* only if ops->acts_as_opener */
 	uint64_t session; /* the lock session that covered O_TRUNC, or 0 */
 	uint64_t job;     /* likewise, that of a job */
+	uint32_t job_uid; /* as in struct caller_fence */
 	bool uses_pages;  /* the kernel reads through its page cache */
 	bool keeps_pages; /* and the pages that it has are valid */
 	bool is_stream;   /* not seekable */

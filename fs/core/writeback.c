@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "fs/core/barrier.h"
 #include "fs/core/handle.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/supervisor/supervisor.h"
@@ -359,9 +360,31 @@ int writeback_sync_locked(
 	return first ? first : err;
 }
 
+static bool truncates_in_job(const struct handle *h, const void *fence)
+{
+	const struct caller_fence *f = fence;
+
+	if (h->truncation != TRUNC_PENDING)
+		return false;
+	return h->job == f->job && h->job_uid == f->job_uid;
+}
+
 int writeback_sync_job(struct fs *fs, struct caller *c)
 {
-	return sync_selected(fs, c, is_of_job, &c->fence, commit_or_discard);
+	int first =
+	    sync_selected(fs, c, is_of_job, &c->fence, commit_or_discard);
+	/* The truncation of a value is not in the list of deferred changes. */
+	struct barrier_file *files =
+	    barrier_select_files(fs, truncates_in_job, &c->fence);
+
+	for (const struct barrier_file *f = files; f->inode; f++) {
+		const int err = commit_or_discard(fs, c, f->inode);
+
+		first = first ? first : err;
+		inode_put(fs->inodes, f->inode);
+	}
+	free(files);
+	return first;
 }
 
 bool writeback_has_changes(struct fs *fs, const struct inode *n)

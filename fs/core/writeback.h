@@ -59,11 +59,14 @@ int writeback_sync(
 /* Before an unlock, commit n and the changes that a lock of the user holder
  * covers. Changes that cannot be stored now are discarded, because they must
  * not overwrite those of the next holder. Returns the first failure to store n
- * or the changes of c's user. */
+ * or the changes of c's user.
+ *
+ * The O_TRUNC of another value stays pending. OPEN has no lock owner, so it may
+ * be part of an unrelated `command >key`, which must remain atomic. */
 int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n,
     uint32_t holder) TALLY_MUST_CHECK;
-/* The same for the changes that were made under the job in c->fence.
- * Returns the first error. */
+/* The same for the changes that were made under the job in c->fence, including
+ * every pending O_TRUNC. Returns the first error. */
 int writeback_sync_job(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
 
 /* Log and count a failure that no system call can return, and record it in

@@ -139,6 +139,19 @@ def test_what_a_killed_job_left_open_stays_fenced(here, data):
     assert cat(path) == here.stored(*name) == b"next"
 
 
+@pytest.mark.parametrize("old", [None, b"old"])
+def test_the_end_of_a_job_stores_the_truncation_that_it_left_open(here, space, old, tmp_path):
+    name = f"left-open-{bool(old)}"
+    if old:
+        put(f"{here}/{space}/{name}", old)
+    os.mkfifo(tmp_path / "fifo")
+    with opened(tmp_path / "fifo", os.O_RDWR):  # the daemon ends when this is closed
+        run("tally", "lock", "job", "--", "sh", "-c",
+            f"setsid -f cat <{tmp_path}/fifo >{here}/{space}/{name} 2>&1",
+            env=here.node.remote_env())
+        assert here.stored(space, name) == b""
+
+
 def test_a_descriptor_and_a_daemon_outlive_a_job(here, space):
     path = f"{here}/{space}/outlives"
     run("sh", "-ec", f"""

@@ -9,7 +9,7 @@ import tempfile
 import pytest
 
 from tallytest import run
-from tallytest.files import (CREATE, assert_same, cat, fails, fork, get, join, opened, put,
+from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, join, opened, put,
                              wait_for_content)
 from tallytest.mount import VALUE_MAX
 
@@ -123,6 +123,21 @@ def test_truncation_is_stored_before_another_file_is_unlocked(here, there, space
             fcntl.flock(theirs, fcntl.LOCK_EX)
             assert get(f"{there}/{space}/guarded") == b""
             fcntl.flock(theirs, fcntl.LOCK_UN)
+
+
+@pytest.mark.parametrize("output", [b"", b"x"])
+def test_an_unlock_of_another_file_does_not_disturb_a_slow_redirection(here, there, space, output):
+    """The mount cannot tell whether the holder of the lock has opened the file."""
+    path = f"{here}/{space}/slow"
+    put(path, b"old")
+    with opened(f"{here}/keys/guard", os.O_CREAT) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        with opened(path, CREATE) as fd:
+            fcntl.flock(lock, fcntl.LOCK_UN)
+            assert here.stored(space, "slow") == b"old"
+            put(f"{there}/{space}/slow", b"+", APPEND)
+            os.write(fd, output)
+    assert get(path) == here.stored(space, "slow") == output
 
 
 def test_refused_first_write_keeps_the_old_value(here):
