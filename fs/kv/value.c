@@ -663,17 +663,21 @@ static int change_stored(
 static void settle_truncations(struct fs *fs, struct inode *n,
     struct handle *writer, bool replaces, int err)
 {
-	bool is_abandoned;
+	bool is_abandoned, supersedes;
 
 	inode_lock(n);
-	replaces = replaces && (!writer || writer->truncation);
+	supersedes = replaces && (!writer || writer->truncation);
 	handle_each(h, n)
 	{
+		/* An open does not wait for the I/O lock. This one came while a
+		 * change in place was in flight, and so was not part of it. */
+		if (!replaces && h != writer && h->truncation == TRUNC_PENDING)
+			continue;
 		if (err && h->truncation == TRUNC_PENDING &&
 		    (!writer || h == writer))
 			h->truncation = TRUNC_REFUSED;
 		else if (!err && h->truncation)
-			h->truncation = replaces && h != writer
+			h->truncation = supersedes && h != writer
 					    ? TRUNC_SUPERSEDED
 					    : TRUNC_NONE;
 		else

@@ -3,14 +3,16 @@
 import errno
 import fcntl
 import os
+import random
 import subprocess
 import tempfile
+import time
 
 import pytest
 
 from tallytest import run
-from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, join, opened, put,
-                             wait_for_content)
+from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
+                             opened, put, wait_for_content)
 from tallytest.mount import VALUE_MAX
 
 
@@ -110,6 +112,37 @@ def test_truncation_without_a_write_keeps_a_later_value(here, there, space, old,
     assert here.stored(space, name) == expected
     put(f"{here}/{space}/{name}", b"")
     assert get(f"{here}/{space}/{name}") == b""
+
+
+@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
+@pytest.mark.parametrize("host", ["here", "there"])
+@pytest.mark.parametrize("call", ["append", "pwrite", "ftruncate", "fchmod"])
+def test_truncation_is_not_lost_to_a_change_in_flight(request, here, space, host, call):
+    name = f"busy-{host}-{call}"
+    path, other = f"{here}/{space}/{name}", request.getfixturevalue(host)
+    change = {"append": lambda fd: os.write(fd, b"+"),
+              "pwrite": lambda fd: os.pwrite(fd, b"+", 50),
+              "ftruncate": lambda fd: os.ftruncate(fd, 50),
+              "fchmod": lambda fd: os.fchmod(fd, 0o644)}[call]
+
+    def keep_changing(fd):
+        while True:
+            change(fd)
+            os.fsync(fd)
+            if (space, host) == ("blobs", "there"):  # or no commit in place could ever win
+                time.sleep(random.expovariate(200))
+
+    put(path, b"+")
+    other.catch_up()
+    with opened(f"{other}/{space}/{name}", APPEND if call == "append" else os.O_WRONLY) as fd:
+        child = fork(keep_changing, fd)
+    for output in [b"", b"new"] * 8:
+        put(path, b"the old value", os.O_WRONLY)
+        put(path, output)
+        os.stat(f"{here}/README")  # waits for the close
+        stored = here.stored(space, name)
+        assert stored.startswith(output) and b"old" not in stored
+    assert is_running(child)
 
 
 def test_truncation_is_stored_before_another_file_is_unlocked(here, there, space):
