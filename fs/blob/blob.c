@@ -228,6 +228,16 @@ void blob_set_dirty(struct inode *n, bool is_dirty)
 	inode_unlock(n);
 }
 
+static void clear_truncations(struct inode *n)
+{
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		h->truncation = TRUNC_NONE;
+	}
+	inode_unlock(n);
+}
+
 static void end_edits(struct fs *fs, struct inode *n)
 {
 	struct blob *b = blob_of(n);
@@ -239,12 +249,7 @@ static void end_edits(struct fs *fs, struct inode *n)
 	b->is_replacement = false;
 	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
-	inode_lock(n);
-	handle_each(h, n)
-	{
-		h->truncation = TRUNC_NONE;
-	}
-	inode_unlock(n);
+	clear_truncations(n);
 }
 
 static void drop_changes(struct fs *fs, struct inode *n)
@@ -628,6 +633,7 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
+	clear_truncations(n); /* this one supersedes them */
 	b->is_replacement = true;
 	edits_truncate(&b->edits, 0);
 	blob_set_dirty(n, true);
@@ -895,13 +901,14 @@ static int blob_flush(
 }
 
 /* close(2) does not wait for a release, so the buffer may be the next writer's.
- * Return true if no other close(2) would store it. */
-static bool is_due_at_release(struct inode *n)
+ * Return true if it has h's own truncation, or no other close(2) would store
+ * it. */
+static bool is_due_at_release(const struct handle *h)
 {
-	const struct blob *b = blob_of(n);
+	struct inode *n = h->inode;
 
-	return blob_count_writers(n) <= 1 || b->edits.is_mapped ||
-	       has_only_truncation(b);
+	return handle_is_truncating(h) || blob_count_writers(n) <= 1 ||
+	       blob_of(n)->edits.is_mapped;
 }
 
 static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
@@ -919,7 +926,7 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	if (is_due_at_release(n))
+	if (is_due_at_release(h))
 		err = commit_on_close(fs, c, h, true);
 	if (n->is_removed
 		? n->opens == 1 && !siblings_are_open(fs, n)

@@ -94,6 +94,18 @@ def test_a_late_release_leaves_the_next_writers_data_alone(here, there, first, q
     assert here.stored("blobs", "late") == b"one half, and the other"
 
 
+def test_a_late_release_stores_its_truncation_beside_an_open_log(here):
+    put("rotated", b"old")
+    sender, receiver = socket.socketpair()
+    with opened("rotated", APPEND) as log:
+        with sender, opened("rotated", CREATE) as fd:
+            socket.send_fds(sender, [b"."], [fd])
+        os.write(log, b"line")
+        receiver.close()
+        os.stat(f"{here}/README")  # waits for the release
+        assert here.stored("blobs", "rotated") == b"line"
+
+
 @contextlib.contextmanager
 def acting_as(uid):
     os.seteuid(uid)
