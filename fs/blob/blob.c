@@ -597,6 +597,9 @@ static int blob_write(
 	if (err)
 		return err;
 	err = begin_change(fs, c, n);
+	/* A log that continues after another's O_TRUNC keeps its followers. */
+	if (!err && w->appends && !h->truncation && has_only_truncation(b))
+		b->is_replacement = false;
 	may_grow = !err && !w->is_mapping; /* the kernel serializes these */
 	if (may_grow)
 		pages_begin_write(n, &b->pages, pending_size(b->pending));

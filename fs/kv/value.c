@@ -775,38 +775,6 @@ static void value_refuse(struct fs *fs, struct handle *h, int err)
 	settle_truncations(fs, h->inode, h, false, err);
 }
 
-static int value_write(
-    struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
-{
-	struct change ch = {.mode = w->appends ? REMOTE_APPEND : REMOTE_AT,
-	    .offset = w->appends ? 0 : w->offset,
-	    .body = w->bytes};
-	int err = inode_begin_io(c, h->inode);
-	struct tally_attr attr;
-
-	if (err)
-		return err;
-	err = change(fs, c, h->inode, h, ch, true);
-	if (!err && !h->replaced_at && h->flags & O_TRUNC &&
-	    h->inode->space == SPACE_KEYS) { /* cache/ has no history */
-		attr_cache_last(h->inode, &attr);
-		h->replaced_at = attr.revision;
-	}
-	if (err == TALLY_ETOOBIG && h->inode->space == SPACE_KEYS &&
-	    (h->replaced_at || h->flags & O_CREAT))
-		err = fail_partway(fs, c, h);
-	inode_end_io(h->inode);
-	return err;
-}
-
-static int value_truncate(
-    struct fs *fs, struct caller *c, struct inode *n, uint64_t size)
-{
-	/* If it was removed just now, the caller may have meant the name. */
-	return change(fs, c, n, NULL,
-	    (struct change){.mode = REMOTE_AT, .offset = size}, n->is_removed);
-}
-
 static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct caller writer = *c;
@@ -829,6 +797,55 @@ static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 	(void)kernel_attr_recall(fs, n);
 	c->seen = writer.seen;
 	return caller_end_deferred(c, &writer, err);
+}
+
+/* Return true if only other handles have truncated the stored value of h. */
+static bool is_truncated_by_another(const struct handle *h)
+{
+	struct inode *n = h->inode;
+	bool is_truncated;
+
+	inode_lock(n);
+	is_truncated = !n->is_pending && !h->truncation && has_truncation(n);
+	inode_unlock(n);
+	return is_truncated;
+}
+
+static int value_write(
+    struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
+{
+	struct change ch = {.mode = w->appends ? REMOTE_APPEND : REMOTE_AT,
+	    .offset = w->appends ? 0 : w->offset,
+	    .body = w->bytes};
+	int err = inode_begin_io(c, h->inode);
+	struct tally_attr attr;
+
+	if (err)
+		return err;
+	/* Merging the two would replace a log, and leave its followers behind.
+	 */
+	if (w->appends && is_truncated_by_another(h))
+		err = value_commit(fs, c, h->inode);
+	if (!err)
+		err = change(fs, c, h->inode, h, ch, true);
+	if (!err && !h->replaced_at && h->flags & O_TRUNC &&
+	    h->inode->space == SPACE_KEYS) { /* cache/ has no history */
+		attr_cache_last(h->inode, &attr);
+		h->replaced_at = attr.revision;
+	}
+	if (err == TALLY_ETOOBIG && h->inode->space == SPACE_KEYS &&
+	    (h->replaced_at || h->flags & O_CREAT))
+		err = fail_partway(fs, c, h);
+	inode_end_io(h->inode);
+	return err;
+}
+
+static int value_truncate(
+    struct fs *fs, struct caller *c, struct inode *n, uint64_t size)
+{
+	/* If it was removed just now, the caller may have meant the name. */
+	return change(fs, c, n, NULL,
+	    (struct change){.mode = REMOTE_AT, .offset = size}, n->is_removed);
 }
 
 static void value_retain(struct fs *fs, struct caller *c, struct inode *n)

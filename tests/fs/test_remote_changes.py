@@ -13,8 +13,8 @@ import time
 import pytest
 
 from tallytest import run, wait_for
-from tallytest.files import (EXCLUSIVE, NOBODY, become, cat, exchange, fails, fork, is_running,
-                             join, put, wait_for_content)
+from tallytest.files import (APPEND, CREATE, EXCLUSIVE, NOBODY, become, cat, exchange, fails, fork,
+                             is_running, join, opened, put, wait_for_content)
 from tallytest.mount import CAN_MAP, Mount
 
 needs_mappings = pytest.mark.skipif(not CAN_MAP, reason="shared mappings need Linux 6.6")
@@ -218,6 +218,19 @@ def test_reader_sees_local_truncations_and_writes(here, there, space):
         writer.write(b"n" * 131072)
         assert os.pread(reader, 3, 0) == b"nnn"
     os.close(reader)
+
+
+def test_reader_follows_a_log_that_is_written_during_its_truncation(here, there, space):
+    f = f"{space}/rotated"
+    put(f"{here}/{f}", b"the old lines")
+    there.catch_up()
+    with opened(f"{there}/{f}", os.O_RDONLY) as reader:
+        assert os.read(reader, 99) == b"the old lines"
+        with opened(f"{here}/{f}", APPEND) as log, opened(f"{here}/{f}", CREATE):
+            os.write(log, b"line")
+        there.catch_up()
+        assert os.fstat(reader).st_size == 4
+        assert os.pread(reader, 99, 0) == b"line"
 
 
 @needs_mappings
