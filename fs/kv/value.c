@@ -661,12 +661,15 @@ static int change_stored(
 /* Update the truncations of n's handles after a change by "writer", or by a
  * commit if that is NULL. Concurrent replacements each remain atomic. */
 static void settle_truncations(struct fs *fs, struct inode *n,
-    struct handle *writer, bool replaces, int err)
+    struct handle *writer, const struct change *ch, int err)
 {
+	const bool replaces = ch->mode == REMOTE_REPLACE;
 	bool is_abandoned, supersedes;
 
 	inode_lock(n);
-	supersedes = replaces && (!writer || writer->truncation);
+	/* A size that ftruncate(2) has set must outlast the first write. */
+	supersedes = replaces &&
+		     (writer ? writer->truncation != TRUNC_NONE : !ch->offset);
 	handle_each(h, n)
 	{
 		/* An open does not wait for the I/O lock. This one came while a
@@ -732,8 +735,7 @@ static int change(struct fs *fs, struct caller *c, struct inode *n,
 	    !n->is_obsolete)
 		err = change_removed(fs, c, n, &ch);
 	if (writer || err != TALLY_EINTR)
-		settle_truncations(
-		    fs, n, writer, ch.mode == REMOTE_REPLACE, err);
+		settle_truncations(fs, n, writer, &ch, err);
 	return err;
 }
 
@@ -772,7 +774,8 @@ static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 
 static void value_refuse(struct fs *fs, struct handle *h, int err)
 {
-	settle_truncations(fs, h->inode, h, false, err);
+	settle_truncations(
+	    fs, h->inode, h, &(struct change){.mode = REMOTE_AT}, err);
 }
 
 static int value_commit(struct fs *fs, struct caller *c, struct inode *n)

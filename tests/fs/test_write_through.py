@@ -83,6 +83,17 @@ def test_truncation_is_merged_with_the_first_write(here, space):
         assert here.stored(space, "merged") == b"new"
 
 
+@pytest.mark.parametrize("extend", [os.ftruncate, lambda fd, size: os.posix_fallocate(fd, 0, size)])
+def test_first_write_keeps_a_size_that_was_set_after_the_truncation(here, space, extend):
+    path = f"{here}/{space}/extended"
+    for _ in "new", "existing":
+        with opened(path, CREATE) as fd:
+            extend(fd, 6)
+            os.write(fd, b"head")
+        assert here.stored(space, "extended") == b"head\0\0"
+    os.unlink(path)
+
+
 def test_truncation_without_a_write_is_stored_by_fsync_and_close(here, space):
     path = f"{here}/{space}/emptied"
     put(path, b"old")
