@@ -670,6 +670,7 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 	/* A size that ftruncate(2) has set must outlast the first write. */
 	supersedes = replaces &&
 		     (writer ? writer->truncation != TRUNC_NONE : !ch->offset);
+	supersedes |= ch->is_deferred;
 	handle_each(h, n)
 	{
 		/* An open does not wait for the I/O lock. This one came while a
@@ -778,7 +779,10 @@ static void value_refuse(struct fs *fs, struct handle *h, int err)
 	    fs, h->inode, h, &(struct change){.mode = REMOTE_AT}, err);
 }
 
-static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
+/* Store a pending O_TRUNC or batch. If that is for the sake of an appender,
+ * which may be NULL, a failure leaves the O_TRUNC to its opener's close. */
+static int commit_for(
+    struct fs *fs, struct caller *c, struct inode *n, struct handle *appender)
 {
 	struct caller writer = *c;
 	bool truncates;
@@ -795,11 +799,16 @@ static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 	inode_unlock(n);
 	if (!truncates)
 		return entry_commit_batch(fs, c, n);
-	err = change(fs, &writer, n, NULL,
+	err = change(fs, &writer, n, appender,
 	    (struct change){.mode = REMOTE_REPLACE, .is_deferred = true}, true);
 	(void)kernel_attr_recall(fs, n);
 	c->seen = writer.seen;
 	return caller_end_deferred(c, &writer, err);
+}
+
+static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
+{
+	return commit_for(fs, c, n, NULL);
 }
 
 /* Return true if only other handles have truncated the stored value of h. */
@@ -828,7 +837,7 @@ static int value_write(
 	/* Merging the two would replace a log, and leave its followers behind.
 	 */
 	if (w->appends && is_truncated_by_another(h))
-		err = value_commit(fs, c, h->inode);
+		err = commit_for(fs, c, h->inode, h);
 	if (!err)
 		err = change(fs, c, h->inode, h, ch, true);
 	if (!err && !h->replaced_at && h->flags & O_TRUNC &&

@@ -13,7 +13,7 @@ import pytest
 from tallytest import run
 from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
                              opened, put, wait_for_content)
-from tallytest.mount import VALUE_MAX
+from tallytest.mount import VALUE_MAX, Mount
 
 
 @pytest.fixture(params=["keys", "cache"])
@@ -198,6 +198,19 @@ def test_refused_first_write_keeps_the_old_value(here):
                 pass
             assert cat(path) == b"old"
             assert here.stored("keys", "kept") == b"old"
+
+
+def test_refused_append_does_not_cancel_the_truncation_of_another(sandbox, node, space):
+    key = sandbox.write("mount.key", node.create_key())
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}").start()
+    path = f"{mount}/{space}/log"
+    put(path, b"old")
+    with opened(path, APPEND) as log:
+        with opened(path, CREATE):
+            node.tally("key", "revoke", "test")
+            fails(errno.EACCES, os.write, log, b"line")
+            key.write_text(node.create_key())
+        assert get(path) == mount.stored(space, "log") == b""
 
 
 def test_refused_write_keeps_earlier_and_later_writes(here):
