@@ -141,11 +141,13 @@ test_a_restore_warns_of_running_jobs() {
 			expect_match 'warning: .*tally lock list -t default' "$work/err"
 		done
 		undo_to_new
-		tally restore "$@" -t shop --dry-run --json | jq -e 'has("warning") | not'
+		expect_status 0 tally restore "$@" -t shop --dry-run --json
+		expect_json 'has("warning") | not'
 	done
 	touch finish
 	wait $holder
-	tally lock app/a -- tally restore "$full" --dry-run --json | jq -e 'has("warning") | not'
+	expect_status 0 tally lock app/a -- tally restore "$full" --dry-run --json
+	expect_json 'has("warning") | not'
 }
 
 test_a_dry_run_reports_a_lost_chunk() {
