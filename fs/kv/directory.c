@@ -33,7 +33,7 @@ static int directory_getattr(
 	if (!n->row)
 		return entry_getattr(fs, c, n, out);
 	quick.no_wait = true;
-	quick.has_attr = !remote_is_up(fs->remote);
+	quick.has_attr = !remote_is_prompt(fs->remote);
 	if (entry_get_attr(fs, &quick, n, &attr))
 		attr_cache_last(n, &attr);
 	if (!attr.ino && !attr.mode) /* never received */
@@ -60,7 +60,7 @@ static int directory_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 	if (!n->row || name || last.xattr_bytes)
 		return entry_getxattr(fs, c, n, name, out);
 	quick.no_wait = true;
-	if (remote_is_up(fs->remote) &&
+	if (remote_is_prompt(fs->remote) &&
 	    entry_getxattr(fs, &quick, n, NULL, out))
 		tally_buf_reset(out);
 	return 0;
@@ -93,7 +93,7 @@ static int directory_open(struct fs *fs, struct caller *c, struct handle *h)
 	struct caller quick = *c;
 	int err;
 
-	if (c->no_wait || !remote_is_up(fs->remote))
+	if (c->no_wait || !remote_is_prompt(fs->remote))
 		return dir_open(fs, c, h);
 	quick.no_wait = true;
 	err = check_subdir(fs, &quick, h->inode);

@@ -77,6 +77,7 @@ struct remote {
 	_Atomic uint64_t max_blob, max_inline_blob;
 	_Atomic unsigned grace_s;
 	_Atomic tally_msec outage_ms[OUTAGES]; /* its start; 0 = none */
+	_Atomic bool is_lagging;               /* see remote_is_prompt */
 	struct outage_log outage_log;
 	_Atomic tally_msec local_until_ms;
 	_Atomic tally_msec next_warning_ms; /* of a malformed request */
@@ -208,6 +209,8 @@ static void set_outage(struct remote *r, enum outage which, tally_msec since_ms,
 
 	if (which != OUTAGE_ALL)
 		return;
+	if (!since_ms)
+		r->is_lagging = false;
 	if (since_ms && has_changed)
 		request_poll(r);
 	if (is_refusing(r))
@@ -397,6 +400,10 @@ static void record_outcome(
 	} else if (!a->c->no_wait &&
 		   (err == TALLY_ECONN || err == TALLY_EUNKNOWN)) {
 		set_outage(a->r, OUTAGE_ALL, a->began_ms, response->error.text);
+	} else if (err == TALLY_ECONN &&
+		   !tally_is_alive_since(a->r->t, a->began_ms)) {
+		a->r->is_lagging = true;
+		request_poll(a->r);
 	}
 	log_failover(a->r);
 }
@@ -1020,6 +1027,11 @@ bool remote_is_reachable(struct remote *r)
 bool remote_is_up(struct remote *r)
 {
 	return !r->outage_ms[OUTAGE_ALL] && !r->outage_ms[OUTAGE_READ];
+}
+
+bool remote_is_prompt(struct remote *r)
+{
+	return remote_is_up(r) && !r->is_lagging;
 }
 
 bool remote_is_writable(struct remote *r)

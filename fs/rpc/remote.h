@@ -145,6 +145,10 @@ int remote_check_repeatable(
 /* Whether the last attempt to read, or to write, reached a working daemon. */
 bool remote_is_up(struct remote *r);
 bool remote_is_writable(struct remote *r);
+/* Whether an optional read is worth trying: the daemon is up, and has responded
+ * since it was last silent throughout a request with caller.no_wait. It takes
+ * the monitor several such deadlines to tell a slow node from a hung one. */
+bool remote_is_prompt(struct remote *r);
 /* Whether any node responds, even if only with refusals. */
 bool remote_is_reachable(struct remote *r);
 /* Whether the mount connects as root over a Unix socket. */

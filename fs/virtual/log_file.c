@@ -121,7 +121,7 @@ static void try_refresh(
 	struct caller quick = *c;
 
 	quick.no_wait = true;
-	if (remote_is_up(fs->remote))
+	if (remote_is_prompt(fs->remote))
 		(void)refresh(fs, &quick, n, v);
 }
 

@@ -695,7 +695,7 @@ static bool render_needs_cached(
 	if (need == RENDER_OPEN || how == TREE_README || how == TREE_USAGE ||
 	    how == TREE_LAST_ERROR)
 		return false;
-	return tree_is_slow(n->row) || !remote_is_up(fs->remote);
+	return tree_is_slow(n->row) || !remote_is_prompt(fs->remote);
 }
 
 /* Return true if the cached content is valid. A write through this mount

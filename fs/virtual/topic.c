@@ -78,7 +78,7 @@ static int dir_getattr(
 	quick.identity = CALLER_CHECKED;
 	quick.no_wait = true;
 	out->attr_ms = 0;
-	if (!err && remote_is_up(fs->remote) &&
+	if (!err && remote_is_prompt(fs->remote) &&
 	    !remote_stat(fs->remote, &quick, &at, &attr)) {
 		inode_lock(n);
 		n->attr.last = attr;

@@ -13,7 +13,7 @@ import pytest
 from tallytest import run, wait_for
 from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
                              outcome, put, wait_for_content)
-from tallytest.mount import CHUNK, Mount, without_waiting
+from tallytest.mount import CHUNK, Mount, start_proxy, without_waiting
 
 
 def restart(node):
@@ -116,11 +116,26 @@ def test_upload_to_a_hung_daemon_fails_like_any_call_and_does_not_delay_umount(s
             mount.stop()
 
 
-def test_df_does_not_wait_on_a_subdirectory(sandbox, node):
+@pytest.mark.parametrize("during_poll", [False, True])
+@pytest.mark.parametrize("options, command, directory", [
+    (["subdir=keys/app"], "df . .", ""), ([], "ls -l . metrics", "keys/app")])
+def test_the_root_does_not_wait_for_a_hung_node(sandbox, node, options, command, directory,
+                                                during_poll):
+    """A node that has answered another request during a poll is taken to be only slow."""
     node.tally("set", "app/key", "1")
-    mount = Mount(sandbox, node, "mount", "subdir=keys/app", "cache=none").start()
+    hold = sandbox.write("hold", "")
+    url = during_poll and start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="/status")
+    mount = Mount(sandbox, node, "mount", *options, "cache=none", url=url).start()
+    os.chdir(mount)
+    app = mount.path / directory
+    if during_poll:
+        wait_for(hold.read_text, "the poll")
+        get(app / "key")
     with node.paused(), without_waiting():
-        run("df", mount)
+        run(*command.split())
+    hold.unlink()
+    node.tally("chmod", "750", "app")
+    wait_for(lambda: os.stat(app).st_mode & 0o777 == 0o750, "current attributes")
 
 
 def test_calls_fail_at_their_deadline_and_then_at_once_until_the_daemon_returns(mount):
