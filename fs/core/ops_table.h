@@ -45,7 +45,7 @@ struct inode_ops {
 	    const struct remote_setattr *s);
 	int (*readlink)(struct fs *fs, struct caller *c, struct inode *n,
 	    struct tally_buf *out);
-	/* With name NULL, list the names. */
+	/* name begins with "user.", or is NULL to list the names. */
 	int (*getxattr)(struct fs *fs, struct caller *c, struct inode *n,
 	    const char *name, struct tally_buf *out);
 	int (*setxattr)(struct fs *fs, struct caller *c, struct inode *n,

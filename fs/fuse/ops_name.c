@@ -495,8 +495,13 @@ static bool is_store_mark(const char *name)
 static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 {
 	struct xattr_query *q = arg;
-	int err = ops_check_reader(o, n);
+	int err;
 
+	/* "ls -l" asks for ACLs, and must not wait for the check of a role. */
+	if (n->ops->getxattr && q->name && !is_store_mark(q->name) &&
+	    strncmp(q->name, "user.", 5) != 0)
+		return TALLY_ENOTSUP;
+	err = ops_check_reader(o, n);
 	if (!err)
 		err = ops_authorize(o, n, q->name ? R_OK : 0);
 	if (err)

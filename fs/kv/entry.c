@@ -950,8 +950,6 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 	struct remote_at at;
 	int err = 0;
 
-	if (name && !has_prefix(name, "user."))
-		return TALLY_ENOTSUP;
 	if (name && n->is_removed && n->opens && get_local_xattr(n, name, out))
 		return out->err;
 	if (n->is_pending || (lacks_xattrs(fs, c, n) && !is_computed))

@@ -175,8 +175,6 @@ static int past_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 	struct address a;
 	int err = address_init(fs, &a, c, n);
 
-	if (name && strncmp(name, "user.", 5) != 0)
-		return TALLY_ENOTSUP;
 	return err ? err
 		   : translate(
 			 remote_getxattr(fs->remote, c, &a.at, name, out));

@@ -11,8 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tallytest import run, wait_for
-from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
-                             outcome, put, wait_for_content)
+from tallytest.files import (APPEND, CREATE, NOBODY, assert_same, become, cat, fails, fork, get,
+                             is_running, join, outcome, put, wait_for_content)
 from tallytest.mount import CHUNK, Mount, start_proxy, without_waiting
 
 
@@ -136,6 +136,19 @@ def test_the_root_does_not_wait_for_a_hung_node(sandbox, node, options, command,
     hold.unlink()
     node.tally("chmod", "750", "app")
     wait_for(lambda: os.stat(app).st_mode & 0o777 == 0o750, "current attributes")
+
+
+@pytest.mark.root
+def test_another_user_does_not_wait_for_acls(sandbox, node):
+    def examine():
+        become(NOBODY)
+        run("df", mount)
+        for name in "keys", "blobs", "cache":  # as ls -l does
+            fails(errno.ENOTSUP, os.getxattr, f"{mount}/{name}", "system.posix_acl_access")
+
+    mount = Mount(sandbox, node, "mount", "allow_other").start()
+    with node.paused(), without_waiting():
+        join(fork(examine))
 
 
 def test_calls_fail_at_their_deadline_and_then_at_once_until_the_daemon_returns(mount):
