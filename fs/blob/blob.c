@@ -228,12 +228,14 @@ void blob_set_dirty(struct inode *n, bool is_dirty)
 	inode_unlock(n);
 }
 
-static void clear_truncations(struct inode *n)
+/* Forget the O_TRUNC of each handle but "kept", which may be NULL. */
+static void clear_truncations(struct inode *n, const struct handle *kept)
 {
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		h->truncation = TRUNC_NONE;
+		if (h != kept)
+			h->truncation = TRUNC_NONE;
 	}
 	inode_unlock(n);
 }
@@ -249,7 +251,7 @@ static void end_edits(struct fs *fs, struct inode *n)
 	b->is_replacement = false;
 	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
-	clear_truncations(n);
+	clear_truncations(n, NULL);
 }
 
 static void drop_changes(struct fs *fs, struct inode *n)
@@ -576,10 +578,17 @@ static void blob_refuse(struct fs *fs, struct handle *h, int err)
 {
 	struct inode *n = h->inode;
 	const struct blob *b = blob_of(n);
+	bool is_wanted;
 
 	incomplete_add(fs->incomplete, n->ino, INCOMPLETE_REFUSED, b->base);
-	/* As in keys/, a refused first write leaves the old content. */
-	if (has_only_truncation(b))
+	if (!has_only_truncation(b))
+		return;
+	/* As in keys/, a refused first write cancels only its own O_TRUNC. */
+	inode_lock(n);
+	h->truncation = TRUNC_NONE;
+	is_wanted = handle_has_truncation(n);
+	inode_unlock(n);
+	if (!is_wanted)
 		writeback_discard(fs, n, err);
 }
 
@@ -605,6 +614,8 @@ static int blob_write(
 		pages_begin_write(n, &b->pages, pending_size(b->pending));
 	if (!err)
 		err = write_renewing(fs, c, n, w);
+	if (!err && h->truncation) /* this replacement supersedes the others */
+		clear_truncations(n, h);
 	size = may_grow ? pending_size(b->pending) : 0;
 	if (!err)
 		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
@@ -636,7 +647,6 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
-	clear_truncations(n); /* this one supersedes them */
 	b->is_replacement = true;
 	edits_truncate(&b->edits, 0);
 	blob_set_dirty(n, true);

@@ -220,6 +220,16 @@ int handle_check_close(
 	return handle_check(c, h, false);
 }
 
+bool handle_has_truncation(struct inode *n)
+{
+	handle_each(h, n)
+	{
+		if (h->truncation == TRUNC_PENDING)
+			return true;
+	}
+	return false;
+}
+
 bool handle_is_truncating(const struct handle *h)
 {
 	bool is_truncating;

@@ -123,6 +123,8 @@ int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
 
 /* Return true if h is TRUNC_PENDING. Takes inode.lock. */
 bool handle_is_truncating(const struct handle *h);
+/* With inode.lock held: return true if any O_TRUNC of n is pending. */
+bool handle_has_truncation(struct inode *n);
 /* Return true if any handle of n can read. Takes inode.lock. */
 bool handle_has_reader(struct inode *n);
 /* With inode.lock held: return a writable handle of n, or NULL. */

@@ -100,17 +100,6 @@ static int get_open(
 			 "another client removed this file before it was read");
 }
 
-/* Return true if an O_TRUNC is pending. n->lock is held. */
-static bool has_truncation(struct inode *n)
-{
-	handle_each(h, n)
-	{
-		if (h->truncation == TRUNC_PENDING)
-			return true;
-	}
-	return false;
-}
-
 /* Return true if h's view must show its snapshot. n->lock is held. */
 static bool holds_view(const struct handle *h)
 {
@@ -275,7 +264,7 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 	int err;
 
 	inode_lock(h->inode);
-	is_truncated = handle_is_writable(h) && has_truncation(h->inode);
+	is_truncated = handle_is_writable(h) && handle_has_truncation(h->inode);
 	/* A short read of an old generation would lower the writer's size. */
 	if (c->fills_pages && h->inode->is_superseded &&
 	    handle_find_writer(h->inode))
@@ -688,7 +677,7 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 			continue;
 		h->record->unstored = h->truncation == TRUNC_REFUSED;
 	}
-	is_abandoned = n->is_pending && !has_truncation(n);
+	is_abandoned = n->is_pending && !handle_has_truncation(n);
 	inode_unlock(n);
 	if (is_abandoned)
 		(void)inode_detach(fs->inodes, n, 0);
@@ -703,7 +692,7 @@ static bool becomes_replacement(
 	    writer ? writer->truncation : TRUNC_NONE;
 
 	/* A creation or an O_TRUNC is merged with the first change. */
-	if (n->is_pending || has_truncation(n))
+	if (n->is_pending || handle_has_truncation(n))
 		return true;
 	/* The first write failed, so the old value is still there. */
 	if (own == TRUNC_REFUSED)
@@ -789,7 +778,7 @@ static int commit_for(
 	int err;
 
 	inode_lock(n);
-	truncates = has_truncation(n);
+	truncates = handle_has_truncation(n);
 	/* The change is the opener's, even if another user's call stores it. */
 	handle_each(h, n)
 	{
@@ -818,7 +807,8 @@ static bool is_truncated_by_another(const struct handle *h)
 	bool is_truncated;
 
 	inode_lock(n);
-	is_truncated = !n->is_pending && !h->truncation && has_truncation(n);
+	is_truncated =
+	    !n->is_pending && !h->truncation && handle_has_truncation(n);
 	inode_unlock(n);
 	return is_truncated;
 }

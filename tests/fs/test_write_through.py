@@ -156,6 +156,30 @@ def test_truncation_is_not_lost_to_a_change_in_flight(request, here, space, host
     assert is_running(child)
 
 
+@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
+@pytest.mark.parametrize("flags, is_refused", [
+    (APPEND, False), (os.O_WRONLY, False), (os.O_WRONLY, True), (CREATE, False), (CREATE, True)])
+def test_a_close_stores_its_truncation_beside_another_writer(here, there, space, flags, is_refused):
+    for is_earlier in False, True:
+        name = f"pair-{flags}-{is_earlier}-{is_refused}"
+        path = f"{here}/{space}/{name}"
+        put(path, b"old")
+        if is_earlier:
+            other, fd = os.open(path, flags), os.open(path, CREATE)
+        else:
+            fd, other = os.open(path, CREATE), os.open(path, flags)
+        if is_refused:
+            fails(errno.EFBIG, os.pwrite, other, b"x", 1 << 50)
+        os.close(fd)
+        os.stat(f"{here}/README")  # waits for the close
+        assert here.stored(space, name) == b"", name
+        there.catch_up()
+        put(f"{there}/{space}/{name}", b"line", APPEND)
+        os.close(other)
+        os.stat(f"{here}/README")
+        assert here.stored(space, name) == b"line", name
+
+
 def test_truncation_is_stored_before_another_file_is_unlocked(here, there, space):
     with (opened(f"{here}/keys/guard", os.O_CREAT) as ours,
           opened(f"{there}/keys/guard", os.O_CREAT) as theirs):
