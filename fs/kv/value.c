@@ -662,10 +662,6 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 	supersedes |= ch->is_deferred;
 	handle_each(h, n)
 	{
-		/* An open does not wait for the I/O lock. This one came while a
-		 * change in place was in flight, and so was not part of it. */
-		if (!replaces && h != writer && h->truncation == TRUNC_PENDING)
-			continue;
 		if (err && h->truncation == TRUNC_PENDING &&
 		    (!writer || h == writer))
 			h->truncation = TRUNC_REFUSED;
@@ -988,6 +984,27 @@ static void join_view(struct handle *h)
 	}
 }
 
+static int finish_open(
+    struct fs *fs, struct caller *c, struct handle *h, bool truncates)
+{
+	struct inode *n = h->inode;
+	const int err = entry_finish_open(fs, c, h);
+
+	if (err)
+		return err;
+	inode_lock(n);
+	h->truncation = truncates ? TRUNC_PENDING : TRUNC_NONE;
+	h->record->unstored = truncates;
+	if (truncates)
+		n->truncated = (struct inode_truncated){
+		    .revision = n->is_pending ? 0 : n->attr.last.revision,
+		    .generation = attr_generation(&n->attr.last),
+		    .was_empty = !n->attr.last.size};
+	join_view(h);
+	inode_unlock(n);
+	return 0;
+}
+
 static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
@@ -1014,20 +1031,15 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 	shared_buf_unref(first);
 	if (err)
 		return err;
-	err = entry_finish_open(fs, c, h);
+	if (!truncates)
+		return finish_open(fs, c, h, false);
+	/* A change in flight would settle it without storing it. */
+	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	inode_lock(n);
-	h->truncation = truncates ? TRUNC_PENDING : TRUNC_NONE;
-	h->record->unstored = truncates;
-	if (truncates)
-		n->truncated = (struct inode_truncated){
-		    .revision = n->is_pending ? 0 : n->attr.last.revision,
-		    .generation = attr_generation(&n->attr.last),
-		    .was_empty = !n->attr.last.size};
-	join_view(h);
-	inode_unlock(n);
-	return 0;
+	err = finish_open(fs, c, h, true);
+	inode_end_io(n);
+	return err;
 }
 
 /* Claim the view of a truncation before asking the daemon, so that its readers

@@ -7,13 +7,14 @@ import random
 import subprocess
 import tempfile
 import time
+from concurrent import futures
 
 import pytest
 
-from tallytest import run
+from tallytest import run, wait_for
 from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
                              opened, put, wait_for_content)
-from tallytest.mount import VALUE_MAX, Mount
+from tallytest.mount import VALUE_MAX, Mount, start_proxy
 
 
 @pytest.fixture(params=["keys", "cache"])
@@ -178,6 +179,26 @@ def test_a_close_stores_its_truncation_beside_another_writer(here, there, space,
         os.close(other)
         os.stat(f"{here}/README")
         assert here.stored(space, name) == b"line", name
+
+
+def test_truncation_is_not_dropped_with_an_outdated_one_in_flight(sandbox, here, there, space):
+    hold = sandbox.dir / "hold"
+    proxy = start_proxy(sandbox, here.node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="fs/setattr")
+    mount = Mount(sandbox, here.node, "proxied", url=proxy).start()
+    path = f"{mount}/{space}/twice"
+    put(path, b"")
+    with opened(path, CREATE) as fd, futures.ThreadPoolExecutor() as pool:
+        there.catch_up()
+        put(f"{there}/{space}/twice", b"line", APPEND)
+        hold.touch()
+        calls = [pool.submit(os.fsync, fd)]
+        wait_for(hold.read_text, "the first truncation")
+        calls.append(pool.submit(put, path, b""))
+        futures.wait(calls, timeout=0.2)  # nothing shows when the open has begun to wait
+        hold.unlink()
+        for call in calls:
+            call.result()
+    assert get(path) == mount.stored(space, "twice") == b""
 
 
 def test_truncation_is_stored_before_another_file_is_unlocked(here, there, space):
