@@ -647,6 +647,8 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
+	if (!has_only_truncation(b)) /* earlier replacements lose their data */
+		clear_truncations(n, NULL);
 	b->is_replacement = true;
 	edits_truncate(&b->edits, 0);
 	blob_set_dirty(n, true);

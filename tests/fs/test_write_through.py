@@ -13,7 +13,7 @@ import pytest
 
 from tallytest import run, wait_for
 from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
-                             opened, put, wait_for_content)
+                             opened, outcome, put, wait_for_content)
 from tallytest.mount import VALUE_MAX, Mount, start_proxy
 
 
@@ -243,6 +243,19 @@ def test_refused_first_write_keeps_the_old_value(here):
                 pass
             assert cat(path) == b"old"
             assert here.stored("keys", "kept") == b"old"
+
+
+@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
+def test_refused_overwrite_does_not_silently_empty_one_in_progress(here, space):
+    path = f"{here}/{space}/overlap"
+    put(path, b"old")
+    first = os.open(path, CREATE)
+    os.write(first, b"new")
+    second = os.open(path, CREATE)
+    fails(errno.EFBIG, os.pwrite, second, b"x", 1 << 50)
+    outcome(os.close, second)
+    error = outcome(os.close, first)
+    assert get(path) == here.stored(space, "overlap") == (b"old" if error else b"new")
 
 
 def test_refused_append_does_not_cancel_the_truncation_of_another(sandbox, node, space):
