@@ -14,6 +14,13 @@
 enum { SETTLE_MS = 1000 };
 enum { REFRESH_ATTEMPTS = 3 /* while the file keeps changing */ };
 
+static struct {
+	pthread_mutex_t lock;
+	pthread_cond_t ended;
+	struct list list; /* of struct kernel_read, oldest first */
+} reads = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER,
+    {&reads.list, &reads.list}};
+
 static bool is_shown(const struct inode_kernel *k, const struct stat *st)
 {
 	return k->size == (uint64_t)st->st_size &&
@@ -66,6 +73,40 @@ void kernel_attr_set_paged(struct inode *n)
 	inode_lock(n);
 	n->kernel.has_pages = true;
 	inode_unlock(n);
+}
+
+void kernel_attr_begin_read(struct kernel_read *r, uint64_t node_id)
+{
+	r->node_id = node_id;
+	(void)pthread_mutex_lock(&reads.lock);
+	list_add_tail(&reads.list, &r->link);
+	(void)pthread_mutex_unlock(&reads.lock);
+}
+
+/* reads.lock is held. */
+static bool has_earlier_read(const struct kernel_read *r)
+{
+	for (struct list *p = reads.list.next; p != &r->link; p = p->next)
+		if (list_of(p, struct kernel_read, link)->node_id == r->node_id)
+			return true;
+	return false;
+}
+
+void kernel_attr_wait_for_reads(const struct kernel_read *r)
+{
+	channel_pass_turn();
+	(void)pthread_mutex_lock(&reads.lock);
+	while (has_earlier_read(r))
+		(void)pthread_cond_wait(&reads.ended, &reads.lock);
+	(void)pthread_mutex_unlock(&reads.lock);
+}
+
+void kernel_attr_end_read(struct kernel_read *r)
+{
+	(void)pthread_mutex_lock(&reads.lock);
+	list_del(&r->link);
+	(void)pthread_cond_broadcast(&reads.ended);
+	(void)pthread_mutex_unlock(&reads.lock);
 }
 
 /* Also take back a reply that predates the revision changed_at. */

@@ -22,11 +22,13 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/test_hooks.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/core/dir.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/lock/lock.h"
+#include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/watch.h"
@@ -35,6 +37,7 @@ enum {
 	LIST_MAX = 1 << 20,    /* bytes in one READDIR reply */
 	PENDING_ATTR_MS = 20,  /* long enough for the rest of open(2) */
 	CREATE_ATTEMPTS = 32,  /* while other clients create and remove it */
+	FORCED_WAIT_MS = 2,    /* for a later READ to overtake a short one */
 	OPEN_TO_EXECUTE = 040, /* __FMODE_EXEC, in the flags of OPEN */
 };
 
@@ -335,37 +338,70 @@ static void free_data(struct file_data *d)
 	tally_buf_fini(&d->buf);
 }
 
+static void reply_read(
+    struct ops_call *o, const struct file_data *data, int err)
+{
+	if (err) {
+		ops_done(o, NULL, NULL, err);
+		return;
+	}
+	on_reply(0, data->bytes, o->req);
+	ops_end(o);
+}
+
+/* Serve a READ for the page cache. */
+static void fill_pages(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
+    const struct fuse_file_info *fi)
+{
+	struct file_data data = {0};
+	struct kernel_read r;
+	struct ops_call o;
+	struct handle *h;
+	int err;
+
+	kernel_attr_begin_read(&r, id);
+	h = ops_begin_file(&o, req, fi);
+	o.c.fills_pages = true;
+	/* It would consume data that is meant for one descriptor. After EINVAL,
+	 * programs such as busybox cat fall back to read(2). */
+	err = h->is_stream || h->ops->wait ? TALLY_EINVAL : 0;
+	if (!err) {
+		kernel_attr_set_paged(h->inode);
+		err = do_read(&o, h, (uint64_t)offset, size, &data);
+	}
+	if (!err && !data.bytes.len) {
+		kernel_attr_wait_for_reads(&r);
+	} else if (data.bytes.len < size && tally_wait_is_forced()) {
+		channel_pass_turn();
+		remote_pause(o.fs->remote, FORCED_WAIT_MS);
+	}
+	reply_read(&o, &data, err);
+	kernel_attr_end_read(&r);
+	free_data(&data);
+}
+
 static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     struct fuse_file_info *fi)
 {
-	struct ops_call o;
-	struct handle *h = ops_begin_file(&o, req, fi);
 	struct file_data data;
+	struct ops_call o;
+	struct handle *h;
 	int err;
 
-	(void)id;
 	/* Only a read that fills the page cache, as for sendfile(2), has no
-	 * owner. It would consume data that is meant for one descriptor. After
-	 * EINVAL, programs such as busybox cat fall back to read(2). */
-	o.c.fills_pages = !fi->lock_owner;
-	if ((h->is_stream || h->ops->wait) && o.c.fills_pages) {
-		ops_done(&o, NULL, NULL, TALLY_EINVAL);
+	 * owner. */
+	if (!fi->lock_owner) {
+		fill_pages(req, id, size, offset, fi);
 		return;
 	}
+	h = ops_begin_file(&o, req, fi);
 	if (h->ops->wait) {
 		wait_for_data(req, h, size);
 		ops_end(&o);
 		return;
 	}
-	if (o.c.fills_pages)
-		kernel_attr_set_paged(h->inode);
 	err = do_read(&o, h, (uint64_t)offset, size, &data);
-	if (err) {
-		ops_done(&o, NULL, NULL, err);
-	} else {
-		on_reply(0, data.bytes, req);
-		ops_end(&o);
-	}
+	reply_read(&o, &data, err);
 	free_data(&data);
 }
 

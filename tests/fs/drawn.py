@@ -31,7 +31,8 @@ def new_cluster(sandbox, size, store, forced_waits):
 
 def start_mount(cluster, node, name, client, *options, tenant="default", prefix=None):
     """Mount a node as one of conditions.CLIENTS. With a key, the mount fails over."""
-    sandbox, source, wrapper = cluster.sandbox, node.socket, []
+    sandbox, source = cluster.sandbox, node.socket
+    wrapper = ["env", f"TEST_FORCED_WAITS={node.env['TEST_FORCED_WAITS']}"]
     if client in ("root", "user"):
         options += (f"tenant={tenant}",) * (tenant != "default")
     else:
@@ -40,8 +41,8 @@ def start_mount(cluster, node, name, client, *options, tenant="default", prefix=
         options += f"keyfile={sandbox.write(f'{name}.key', key)}", f"ca={cluster.ca}"
         source = ",".join(each.url() for each in [node, *cluster.others(node)])
     if client == "user":
-        wrapper = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups",
-                   "env", f"PATH={sandbox.dir}:/usr/bin:/bin"]
+        wrapper += ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups",
+                    "env", f"PATH={sandbox.dir}:/usr/bin:/bin"]
     mount = Mount(sandbox, node, name, "allow_other", *options, source=source, wrapper=wrapper)
     if client == "user":
         os.chown(mount, USER, -1)

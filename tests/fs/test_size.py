@@ -352,6 +352,20 @@ def test_sendfile_ends_where_a_locked_file_was_cut(here, there, name, lock):
             assert_same(send(fd, 1 << 20, 0), get(f"{there}/{name}"))
 
 
+@pytest.mark.parametrize("flags", [os.O_RDONLY, os.O_RDWR])
+def test_readahead_beyond_the_end_does_not_displace_it(sandbox, there, name, flags):
+    mount = Mount(sandbox, there.node, "slow", wrapper=["env", "TEST_FORCED_WAITS=100"]).start()
+    for size in range(1000, 400000, 33333):
+        put(f"{mount}/{name}", body := os.urandom(600000))
+        with opened(f"{mount}/{name}", flags) as fd:
+            os.truncate(f"{there}/{name}", size)
+            mount.catch_up()
+            with open(os.memfd_create("copy"), "rb") as copy:
+                while os.sendfile(copy.fileno(), fd, None, 1 << 20):
+                    pass
+                assert_same(os.pread(copy.fileno(), 1 << 20, 0), body[:size])
+
+
 def test_fstat_gives_the_kernel_what_an_earlier_descriptor_has_written(here, open_earlier, name):
     earlier = open_earlier(name, APPEND, b"new")
     fcntl.flock(earlier, fcntl.LOCK_EX)
