@@ -22,7 +22,7 @@ import pytest
 from drawn import (NEIGHBOUR, TENANT, USER, brief, can_write, draw_call, new_cluster, range_lock,
                    start_mount)
 
-from tallytest import run, seed
+from tallytest import run, seed, wait_for
 from tallytest.client import acting_as
 from tallytest.conditions import CLIENTS, FORCED_WAITS, NODES, STORES, contents, deal, draw_size
 from tallytest.files import (APPEND, CREATE, RENAME_NOREPLACE, exchange, fork, get, join, outcome,
@@ -335,6 +335,8 @@ class Trees:
             print("save revision", self.saved_revision)
             run("cp", "-a", self.local, self.saved)
             return
+        # close(2) does not wait until its lock is released, and a revert refuses a locked file.
+        wait_for(lambda: not self.api.get("locks")["locks"], "the release of closed files' locks")
         selection = {"space": self.space, "path": self.host.key, "since": self.saved_revision}
         response = self.api.request("POST", "revert", {**selection, "yes": True})
         print(response)
