@@ -52,6 +52,24 @@ test_catalog() {
 	stop_restored
 }
 
+# Each request keeps the backup open on this node, as a mount's reads do.
+download_fails() {
+	not responds 206 "backups/$1/data" -r 2000000-2000001 ||
+		not responds 206 "backups/$1/data" -r 0-1
+}
+
+test_download_of_a_backup_that_another_node_has_deleted() {
+	start_all ''
+	head -c 3000000 /dev/urandom | tally blob put large -
+	old=$(at 1 tally backup new old)
+	tally blob delete large
+	at 1 tally backup new new
+	expect_http 206 "backups/$old/data" -r 0-1
+	at 1 tally backup delete "$old"
+	wait_for download_fails "$old"
+	expect_equal "$http_status" 404
+}
+
 test_latest_is_not_guessed() {
 	take_backups
 	use 2

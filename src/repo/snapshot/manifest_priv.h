@@ -28,6 +28,10 @@ int manifest_load(struct repo *r, struct manifest *m, struct tally_buf *known,
 /* Reduce m to its name, because reading it has failed with err. */
 void manifest_distrust(
     struct manifest *m, int err, const struct tally_errmsg *why);
+/* Return err, the result of reading m's objects. A missing or corrupt object
+ * gives TALLY_ENOTFOUND if m has been deleted, and TALLY_ECORRUPT otherwise. */
+int manifest_check_deleted(struct repo *r, const struct manifest *m, int err,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Delete m with its verdicts. */
 int manifest_delete(struct repo *r, const struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -112,6 +112,19 @@ int manifest_check_trusted(const struct manifest *m, struct tally_errmsg *msg)
 	    m->error.text);
 }
 
+int manifest_check_deleted(
+    struct repo *r, const struct manifest *m, int err, struct tally_errmsg *msg)
+{
+	uint64_t size;
+
+	if (err != TALLY_ENOTFOUND && err != TALLY_ECORRUPT)
+		return err;
+	if (object_stat(r->objects, manifest_name(m).s, &size, NULL) !=
+	    TALLY_ENOTFOUND)
+		return TALLY_ECORRUPT;
+	return tally_fail(msg, TALLY_ENOTFOUND, "%s has been deleted", m->id);
+}
+
 int snapshot_point_open(struct repo *r, const struct manifest *m,
     struct recovery_point **out, struct tally_errmsg *msg)
 {
@@ -262,7 +275,6 @@ int snapshot_verify(
 {
 	const uint64_t faults = r->faults;
 	struct tally_errmsg why = {""};
-	uint64_t size;
 	int err = manifest_check_trusted(m, msg);
 
 	if (err)
@@ -273,12 +285,7 @@ int snapshot_verify(
 	err = verify_objects(r, m, &why);
 	if (!err)
 		err = snapshot_check_state(r, m, &why);
-	if (err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT)
-		err = object_stat(r->objects, manifest_name(m).s, &size,
-			  NULL) == TALLY_ENOTFOUND
-			  ? tally_fail(&why, TALLY_ENOTFOUND,
-				"%s has been deleted", m->id)
-			  : TALLY_ECORRUPT;
+	err = manifest_check_deleted(r, m, err, &why);
 	if (err && err != TALLY_ECORRUPT)
 		return tally_fail(msg, err, "%s", why.text);
 	m->status = err ? BACKUP_CORRUPT : BACKUP_COMPLETE;

@@ -24,7 +24,8 @@ uint64_t tar_file_bytes(const struct manifest *m);
 int tar_export_open(struct repo *r, const struct manifest *m,
     struct tar_export **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Append len bytes from offset to out, or fewer at the end. Each object is
- * verified before any of it is delivered. */
+ * verified before any of it is delivered. Fails with TALLY_ENOTFOUND if one is
+ * missing because the backup has been deleted. */
 int tar_export_read(struct tar_export *e, uint64_t offset, size_t len,
     struct tally_buf *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* e may be NULL. */

@@ -154,7 +154,7 @@ int tar_export_open(struct repo *r, const struct manifest *m,
 		tar_export_close(*out);
 		*out = NULL;
 	}
-	return err;
+	return manifest_check_deleted(r, m, err, msg);
 }
 
 void tar_export_close(struct tar_export *e)
@@ -251,7 +251,7 @@ int tar_export_read(struct tar_export *e, uint64_t offset, size_t len,
 		int err = i == e->loaded ? 0 : load_member(e, i, NULL, msg);
 
 		if (err)
-			return err;
+			return manifest_check_deleted(e->repo, &e->m, err, msg);
 		tally_buf_put(out, e->bytes.p + (offset - e->offsets[i]), n);
 		offset += n;
 		len -= n;
