@@ -141,7 +141,9 @@ struct inode_batch {
 struct inode_truncated {
 	uint64_t revision; /* 0 = it was not stored yet */
 	uint64_t generation;
+	int64_t mtime_ns;
 	bool was_empty;
+	bool has_outlasted_lock; /* that covered the open (writeback.h) */
 };
 
 struct inode {

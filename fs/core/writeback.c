@@ -350,6 +350,29 @@ static int sync_selected(struct fs *fs, struct caller *c,
 	return first;
 }
 
+static bool truncates_under_lock_of(const struct handle *h, const void *uid)
+{
+	const uint32_t holder = *(const uint32_t *)uid;
+
+	if (h->truncation != TRUNC_PENDING || !h->session)
+		return false;
+	return holder == 0 || holder == h->uid;
+}
+
+static void mark_truncations(struct fs *fs, uint32_t holder)
+{
+	struct barrier_file *files =
+	    barrier_select_files(fs, truncates_under_lock_of, &holder);
+
+	for (const struct barrier_file *f = files; f->inode; f++) {
+		inode_lock(f->inode);
+		f->inode->truncated.has_outlasted_lock = true;
+		inode_unlock(f->inode);
+		inode_put(fs->inodes, f->inode);
+	}
+	free(files);
+}
+
 int writeback_sync_locked(
     struct fs *fs, struct caller *c, struct inode *n, uint32_t holder)
 {
@@ -357,6 +380,7 @@ int writeback_sync_locked(
 	const int err =
 	    sync_selected(fs, c, is_under_lock_of, &holder, sync_other_file);
 
+	mark_truncations(fs, holder);
 	return first ? first : err;
 }
 

@@ -62,7 +62,8 @@ int writeback_sync(
  * or the changes of c's user.
  *
  * The O_TRUNC of another value stays pending. OPEN has no lock owner, so it may
- * be part of an unrelated `command >key`, which must remain atomic. */
+ * be part of an unrelated `command >key`, which must remain atomic. But without
+ * a write, it is then refused if it would erase a later change. */
 int writeback_sync_locked(struct fs *fs, struct caller *c, struct inode *n,
     uint32_t holder) TALLY_MUST_CHECK;
 /* The same for the changes that were made under the job in c->fence, including

@@ -536,8 +536,30 @@ static int create(struct fs *fs, struct caller *c, struct inode *n,
 	return 0;
 }
 
+/* Report that an O_TRUNC is dropped for the sake of a lock's next holder. The
+ * call that has found this, such as an append, may be unrelated and succeeds.
+ */
+static void report_late_truncation(
+    struct fs *fs, const struct caller *c, struct inode *n)
+{
+	struct caller opener = *c;
+	const int err = tally_fail(&opener.msg, TALLY_ESESSION,
+	    "a value was not emptied, because another client changed it after "
+	    "the lock was released; close the file before unlocking");
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (h->truncation == TRUNC_PENDING)
+			h->sync_error = err;
+	}
+	inode_unlock(n);
+	writeback_report(fs, &opener, n, err);
+}
+
 /* Store an O_TRUNC that no write has followed. It took place at the open, so it
- * is dropped, with TALLY_EPRECOND, if all of the present content is newer. */
+ * is dropped, with TALLY_EPRECOND, if all of the present content is newer, or
+ * if some may be that of a lock's next holder. */
 static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
     struct remote_at *at, struct tally_attr *out)
 {
@@ -563,8 +585,20 @@ static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
 		attr_cache_set(fs, n, out, &c->seen, false);
 		return TALLY_EPRECOND;
 	}
-	s.revision = 0; /* the old content must go, even after an append */
-	return remote_setattr(fs->remote, c, at, &s, out);
+	if (!found.has_outlasted_lock) {
+		s.revision =
+		    0; /* the old content must go, even after an append */
+		return remote_setattr(fs->remote, c, at, &s, out);
+	}
+	/* Perhaps only its attributes have changed. */
+	s.revision = out->revision;
+	attr_cache_set(fs, n, out, &c->seen, false);
+	err = out->mtime_ns == found.mtime_ns
+		  ? remote_setattr(fs->remote, c, at, &s, out)
+		  : TALLY_EPRECOND;
+	if (err == TALLY_EPRECOND)
+		report_late_truncation(fs, c, n);
+	return err;
 }
 
 static bool is_worth_copying(struct inode *n, const struct tally_attr *attr)
@@ -999,6 +1033,7 @@ static int finish_open(
 		n->truncated = (struct inode_truncated){
 		    .revision = n->is_pending ? 0 : n->attr.last.revision,
 		    .generation = attr_generation(&n->attr.last),
+		    .mtime_ns = n->attr.last.mtime_ns,
 		    .was_empty = !n->attr.last.size};
 	join_view(h);
 	inode_unlock(n);

@@ -224,9 +224,34 @@ def test_an_unlock_of_another_file_does_not_disturb_a_slow_redirection(here, the
         with opened(path, CREATE) as fd:
             fcntl.flock(lock, fcntl.LOCK_UN)
             assert here.stored(space, "slow") == b"old"
-            put(f"{there}/{space}/slow", b"+", APPEND)
+            os.fchmod(fd, 0o640)
             os.write(fd, output)
     assert get(path) == here.stored(space, "slow") == output
+
+
+@pytest.mark.parametrize("release", [lambda fd: fcntl.flock(fd, fcntl.LOCK_UN), os.close],
+                         ids=["unlock", "close"])
+@pytest.mark.parametrize("end", ["close", "fsync", "append", "write"])
+def test_a_truncation_that_outlasts_its_lock_keeps_the_next_holders_data(
+        here, there, space, release, end):
+    name = f"{space}/{os.urandom(8).hex()}"
+    put(f"{here}/{name}", b"old")
+    ours, theirs = (os.open(f"{mount}/{name}.lock", os.O_CREAT) for mount in (here, there))
+    fcntl.flock(ours, fcntl.LOCK_EX)
+    with opened(f"{here}/{name}", CREATE) as fd:
+        release(ours)
+        fcntl.flock(theirs, fcntl.LOCK_EX)
+        put(f"{there}/{name}", b"+theirs", APPEND)
+        if end == "fsync":
+            assert outcome(os.fsync, fd) == "ENOLCK"
+        elif end == "append":
+            put(f"{here}/{name}", b"+ours", APPEND)
+        elif end == "write":  # outside the lock, this overwrites their data on a disk too
+            os.write(fd, b"new")
+    expected = {"append": b"old+theirs+ours", "write": b"new"}.get(end, b"old+theirs")
+    assert get(f"{here}/{name}") == here.stored(*name.split("/")) == expected
+    if end in ("close", "append"):  # no call has failed
+        assert b"before unlocking" in get(f"{here}/ctl/last_error")
 
 
 def test_refused_first_write_keeps_the_old_value(here):
