@@ -65,6 +65,8 @@ libfs_a_SOURCES = \
 	fs/fuse/ops_priv.h \
 	fs/fuse/ops_refresh.c \
 	fs/fuse/ops_restore.c \
+	fs/fuse/read_order.c \
+	fs/fuse/read_order.h \
 	fs/kv/directory.c \
 	fs/kv/directory.h \
 	fs/kv/entry.c \

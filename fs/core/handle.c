@@ -230,6 +230,16 @@ bool handle_has_truncation(struct inode *n)
 	return false;
 }
 
+bool handle_any_is_truncating(struct inode *n)
+{
+	bool is_truncating;
+
+	inode_lock(n);
+	is_truncating = handle_has_truncation(n);
+	inode_unlock(n);
+	return is_truncating;
+}
+
 bool handle_is_truncating(const struct handle *h)
 {
 	bool is_truncating;

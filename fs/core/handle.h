@@ -125,6 +125,8 @@ int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
 bool handle_is_truncating(const struct handle *h);
 /* With inode.lock held: return true if any O_TRUNC of n is pending. */
 bool handle_has_truncation(struct inode *n);
+/* The same, but this takes inode.lock. */
+bool handle_any_is_truncating(struct inode *n);
 /* Return true if any handle of n can read. Takes inode.lock. */
 bool handle_has_reader(struct inode *n);
 /* With inode.lock held: return a writable handle of n, or NULL. */

@@ -105,7 +105,7 @@ struct inode_kernel {
 
 	/* Since the last refresh: a bit for each view that missed a change. */
 	_Atomic uint64_t outdated_views;
-	bool has_pages;
+	uint64_t paged_views;    /* and for each whose pages were filled */
 	_Atomic uint64_t ticket; /* of that refresh's drop */
 	unsigned drops;          /* by all refreshes */
 };
@@ -141,8 +141,8 @@ struct inode_batch {
 struct inode_truncated {
 	uint64_t revision; /* 0 = it was not stored yet */
 	uint64_t generation;
+	uint64_t size;
 	int64_t mtime_ns;
-	bool was_empty;
 	bool has_outlasted_lock; /* that covered the open (writeback.h) */
 };
 
@@ -265,6 +265,12 @@ static inline uint64_t inode_node_id(const struct inode *n, unsigned view)
 static inline unsigned inode_view(uint64_t id)
 {
 	return id >= INODE_PRIVATE ? (id >> INODE_VIEW_SHIFT) % INODE_VIEWS : 0;
+}
+
+/* Return a view's bit in a set. Only generated files have more than 64. */
+static inline uint64_t inode_view_bit(unsigned view)
+{
+	return UINT64_C(1) << view % 64;
 }
 
 /* Return the daemon's name for a namespace; NULL for keys. */

@@ -14,13 +14,6 @@
 enum { SETTLE_MS = 1000 };
 enum { REFRESH_ATTEMPTS = 3 /* while the file keeps changing */ };
 
-static struct {
-	pthread_mutex_t lock;
-	pthread_cond_t ended;
-	struct list list; /* of struct kernel_read, oldest first */
-} reads = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER,
-    {&reads.list, &reads.list}};
-
 static bool is_shown(const struct inode_kernel *k, const struct stat *st)
 {
 	return k->size == (uint64_t)st->st_size &&
@@ -68,45 +61,11 @@ void kernel_attr_set_lent(struct inode *n)
 	inode_unlock(n);
 }
 
-void kernel_attr_set_paged(struct inode *n)
+void kernel_attr_set_paged(struct inode *n, uint64_t views)
 {
 	inode_lock(n);
-	n->kernel.has_pages = true;
+	n->kernel.paged_views |= views;
 	inode_unlock(n);
-}
-
-void kernel_attr_begin_read(struct kernel_read *r, uint64_t node_id)
-{
-	r->node_id = node_id;
-	(void)pthread_mutex_lock(&reads.lock);
-	list_add_tail(&reads.list, &r->link);
-	(void)pthread_mutex_unlock(&reads.lock);
-}
-
-/* reads.lock is held. */
-static bool has_earlier_read(const struct kernel_read *r)
-{
-	for (struct list *p = reads.list.next; p != &r->link; p = p->next)
-		if (list_of(p, struct kernel_read, link)->node_id == r->node_id)
-			return true;
-	return false;
-}
-
-void kernel_attr_wait_for_reads(const struct kernel_read *r)
-{
-	channel_pass_turn();
-	(void)pthread_mutex_lock(&reads.lock);
-	while (has_earlier_read(r))
-		(void)pthread_cond_wait(&reads.ended, &reads.lock);
-	(void)pthread_mutex_unlock(&reads.lock);
-}
-
-void kernel_attr_end_read(struct kernel_read *r)
-{
-	(void)pthread_mutex_lock(&reads.lock);
-	list_del(&r->link);
-	(void)pthread_cond_broadcast(&reads.ended);
-	(void)pthread_mutex_unlock(&reads.lock);
 }
 
 /* Also take back a reply that predates the revision changed_at. */
@@ -167,6 +126,11 @@ static bool is_outdated(const struct inode *n, unsigned view)
 	return n->kernel.outdated_views >> view & 1;
 }
 
+static bool has_pages(const struct inode *n, unsigned view)
+{
+	return n->kernel.paged_views & inode_view_bit(view);
+}
+
 /* Drop a view's pages, and raise its size unless s is NULL. n->lock is held. */
 static void send_drop(struct inode *n, unsigned view, const struct stat *s)
 {
@@ -175,7 +139,10 @@ static void send_drop(struct inode *n, unsigned view, const struct stat *s)
 
 	if (is_outdated(n, view)) /* the next reply carries a change */
 		k->mtime = (struct timespec){0};
-	k->ticket = dropper_send(inode_node_id(n, view), size);
+	/* Otherwise it could only cancel a reply that lowers the size. */
+	if (size || has_pages(n, view))
+		k->ticket = dropper_send(inode_node_id(n, view), size);
+	k->paged_views &= ~inode_view_bit(view);
 	k->size = MAX(k->size, size);
 	k->drops++;
 	if (s)
@@ -190,9 +157,8 @@ void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n)
 
 	/* Of several holders, only the first invalidates, and all wait. */
 	inode_lock(n);
-	if (is_outdated(n, c->view) || n->kernel.has_pages)
+	if (is_outdated(n, c->view) || has_pages(n, c->view))
 		send_drop(n, c->view, has_size ? &s.st : NULL);
-	n->kernel.has_pages = false;
 	inode_unlock(n);
 	kernel_attr_wait(c, n);
 }

@@ -20,17 +20,13 @@
  * 5. A call that changes a file refreshes its other views and siblings before
  *    it returns. Otherwise an unrelated lock would, and cancel a reply that the
  *    holder is awaiting.
- * 6. A READ beyond the end is answered after those that arrived before it. The
- *    kernel takes the end of the first short reply for the size, and ignores
- *    that of every READ that was in flight (fuse_read_update_size() in
- *    fs/fuse/file.c). Readahead would otherwise leave zeros after the true end.
  *
  * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
  * copy without a request. For them, a lock raises the size of its own file and
  * of its user's other open files. FUSE has no notification that lowers it, but
- * a short read does.
+ * a short read does (fuse/read_order.h).
  *
- * All functions are thread-safe. Those that are given an inode take its lock.
+ * All functions are thread-safe, and take inode.lock.
  */
 #ifndef TALLY_FS_CORE_KERNEL_ATTR_H
 #define TALLY_FS_CORE_KERNEL_ATTR_H
@@ -42,21 +38,8 @@ int kernel_attr_get(struct fs *fs, struct caller *c, struct inode *n,
     struct inode_stat *out) TALLY_MUST_CHECK;
 /* Record a loan that was made in another way. */
 void kernel_attr_set_lent(struct inode *n);
-/* Record a read that fills n's pages. */
-void kernel_attr_set_paged(struct inode *n);
-
-/* A READ that fills pages, from its arrival until its reply. */
-struct kernel_read {
-	struct list link;
-	uint64_t node_id;
-};
-
-/* Register r, before channel_pass_turn() lets a later request arrive. */
-void kernel_attr_begin_read(struct kernel_read *r, uint64_t node_id);
-/* Call this before replying to r without data. It waits for the earlier READs
- * of the same node ID, so the caller must hold no lock. */
-void kernel_attr_wait_for_reads(const struct kernel_read *r);
-void kernel_attr_end_read(struct kernel_read *r);
+/* Record a read that fills n's pages. views has a bit for each view. */
+void kernel_attr_set_paged(struct inode *n, uint64_t views);
 
 /* End n's loan, if it has one. Does not block. Returns 0 or -errno, which is
  * -ENOENT if the kernel does not know n yet. */

@@ -227,7 +227,7 @@ static void sync_sibling(struct inode *n, void *arg)
 	struct sibling_sync *s = arg;
 	int err;
 
-	if (!writeback_has_changes(s->fs, n))
+	if (!writeback_has_changes(s->fs, n) && !handle_any_is_truncating(n))
 		return;
 	err = run_locked(s->fs, s->c, n, s->commit);
 	s->err = s->err ? s->err : err;

@@ -81,7 +81,8 @@ bool writeback_has_changes(struct fs *fs, const struct inode *n);
 typedef int writeback_commit_fn(
     struct fs *fs, struct caller *c, struct inode *n);
 /* Call commit, with the I/O lock, for each other inode of n's file that has
- * changes. The caller holds no I/O lock. Returns the first error. */
+ * changes or a pending O_TRUNC. The caller holds no I/O lock. Returns the first
+ * error. */
 int writeback_sync_siblings(struct fs *fs, struct caller *c,
     const struct inode *n, writeback_commit_fn *commit) TALLY_MUST_CHECK;
 

@@ -27,8 +27,8 @@
 #include "fs/core/barrier.h"
 #include "fs/core/dir.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/fuse/read_order.h"
 #include "fs/lock/lock.h"
-#include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/watch.h"
@@ -89,7 +89,8 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 static void describe(
     struct ops_call *o, struct handle *h, struct fuse_file_info *fi)
 {
-	if (h->inode->space == SPACE_BLOBS && handle_is_truncating(h)) {
+	/* A RELEASE cannot do this, because reads wait for it. */
+	if (handle_is_truncating(h)) {
 		kernel_attr_after_write(o->fs, h->inode);
 		ops_refresh_siblings(o, h->inode, h->view);
 	}
@@ -353,30 +354,30 @@ static void reply_read(
 static void fill_pages(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     const struct fuse_file_info *fi)
 {
+	struct ordered_read *r = read_order_begin(id);
 	struct file_data data = {0};
-	struct kernel_read r;
 	struct ops_call o;
-	struct handle *h;
-	int err;
-
-	kernel_attr_begin_read(&r, id);
-	h = ops_begin_file(&o, req, fi);
-	o.c.fills_pages = true;
+	struct handle *h = ops_begin_file(&o, req, fi);
 	/* It would consume data that is meant for one descriptor. After EINVAL,
 	 * programs such as busybox cat fall back to read(2). */
-	err = h->is_stream || h->ops->wait ? TALLY_EINVAL : 0;
+	int err = h->is_stream || h->ops->wait ? TALLY_EINVAL : 0;
+
+	o.c.fills_pages = true;
 	if (!err) {
-		kernel_attr_set_paged(h->inode);
+		kernel_attr_set_paged(h->inode, inode_view_bit(h->view));
 		err = do_read(&o, h, (uint64_t)offset, size, &data);
 	}
 	if (!err && !data.bytes.len) {
-		kernel_attr_wait_for_reads(&r);
-	} else if (data.bytes.len < size && tally_wait_is_forced()) {
-		channel_pass_turn();
-		remote_pause(o.fs->remote, FORCED_WAIT_MS);
+		read_order_reply_empty(r, req);
+		ops_end(&o);
+	} else {
+		if (data.bytes.len < size && tally_wait_is_forced()) {
+			channel_pass_turn();
+			remote_pause(o.fs->remote, FORCED_WAIT_MS);
+		}
+		reply_read(&o, &data, err);
+		read_order_end(r);
 	}
-	reply_read(&o, &data, err);
-	kernel_attr_end_read(&r);
 	free_data(&data);
 }
 

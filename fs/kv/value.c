@@ -31,11 +31,12 @@
  *    is marked as outdated, as by a lock. Both can_move_on() and publish() pass
  *    over it. A truncation without a write is not a new value, and a read that
  *    fills pages counts as starting again unless its view is HELD.
- * 4. Readers in other views do not see an O_TRUNC until it is stored. The open
- *    sends no change, and value_getattr() reports size 0 only in its view.
+ * 4. Every writer of the file sees an O_TRUNC at once, through any view or
+ *    generation, unless another client's change has overtaken it. Readers in
+ *    views without a writer do not see it until it is stored.
  * 5. A lookup gets a view that can show the stored value: not a HELD one, nor,
- *    unless the value is empty, a CLAIMED or TRUNCATED one. Only if all 64 are
- *    taken does value_choose_view() fall back to view 0.
+ *    unless the value is empty, one that shows an O_TRUNC or is CLAIMED. Only
+ *    if all 64 are taken does value_choose_view() fall back to view 0.
  * 6. A HELD view has no writer, which would need the present size. publish()
  *    does not hold a view that has one, and join_view() releases it.
  * 7. The size of a HELD or TRUNCATED view does not outlast that state in the
@@ -64,6 +65,75 @@
 enum {
 	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */
 };
+
+/* --- pending truncations */
+
+/* Return true if no change since the open that found t may be erased. */
+static bool spares_changes(const struct inode_truncated *t)
+{
+	return !t->size || t->has_outlasted_lock;
+}
+
+/* Return true if the O_TRUNC that found t must leave the version "now" alone.
+ * It took place at the open, so that is the case if all of the present content
+ * is newer, or if some may be that of a lock's next holder. */
+static bool is_overtaken(
+    const struct inode_truncated *t, const struct tally_attr *now)
+{
+	if (now->revision <= t->revision)
+		return false;
+	if (attr_generation(now) != t->generation)
+		return true;
+	if (!spares_changes(t))
+		return false;
+	return now->size != t->size || now->mtime_ns != t->mtime_ns;
+}
+
+/* Return true if an O_TRUNC of n is to empty this version. n->lock is held. */
+static bool will_be_emptied(struct inode *n, const struct tally_attr *version)
+{
+	return handle_has_truncation(n) &&
+	       !is_overtaken(&n->truncated, version);
+}
+
+struct truncation_search {
+	struct tally_attr version;
+	bool is_found;
+};
+
+static void find_truncation(struct inode *n, void *arg)
+{
+	struct truncation_search *s = arg;
+
+	inode_lock(n);
+	s->is_found |= will_be_emptied(n, &s->version);
+	inode_unlock(n);
+}
+
+/* Return true if the writers of n must find it empty. */
+static bool is_empty_for_writers(struct fs *fs, struct inode *n)
+{
+	struct truncation_search s = {0};
+
+	attr_cache_last(n, &s.version);
+	find_truncation(n, &s);
+	if (!n->is_pending)
+		inode_each_other(fs->inodes, n, find_truncation, &s);
+	return s.is_found;
+}
+
+/* Return a bit for each view of n that has a writer. n->lock is held. */
+static uint64_t views_with_writers(struct inode *n)
+{
+	uint64_t views = 0;
+
+	handle_each(h, n)
+	{
+		if (handle_is_writable(h))
+			views |= inode_view_bit(h->view);
+	}
+	return views;
+}
 
 /* --- reading */
 
@@ -126,10 +196,10 @@ static unsigned value_choose_view(struct inode *n)
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		truncated |= (uint64_t)(h->truncation == TRUNC_PENDING)
-			     << h->view;
 		unusable |= (uint64_t)holds_view(h) << h->view;
 	}
+	if (truncated || handle_has_truncation(n))
+		truncated |= views_with_writers(n);
 	if (n->attr.last.size)
 		unusable |= truncated;
 	inode_unlock(n);
@@ -260,19 +330,21 @@ static bool shares_old_pages(const struct handle *h)
 static int value_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
-	bool is_truncated, fills_old_pages;
+	bool fills_old_pages;
 	int err;
 
+	if (handle_is_writable(h) && is_empty_for_writers(fs, h->inode)) {
+		entry_revalidate(fs, c, h->inode);
+		if (is_empty_for_writers(fs, h->inode))
+			return 0;
+	}
 	inode_lock(h->inode);
-	is_truncated = handle_is_writable(h) && handle_has_truncation(h->inode);
 	/* A short read of an old generation would lower the writer's size. */
 	if (c->fills_pages && h->inode->is_superseded &&
 	    handle_find_writer(h->inode))
 		h->is_outdated = true;
 	fills_old_pages = c->fills_pages && shares_old_pages(h);
 	inode_unlock(h->inode);
-	if (is_truncated)
-		return 0;
 	err = fills_old_pages ? 0 : update(fs, c, h, offset);
 	return err ? err : handle_read_snapshot(fs, c, h, offset, len, out);
 }
@@ -281,7 +353,7 @@ static int value_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
 	struct tally_attr attr;
-	bool may_cache = !c->view, is_truncated = false;
+	bool may_cache = !c->view, has_writer;
 	int err = entry_get_attr(fs, c, n, &attr);
 
 	if (err)
@@ -295,17 +367,17 @@ static int value_getattr(
 	{
 		may_cache &= h->truncation != TRUNC_PENDING &&
 			     !(holds_view(h) && !h->view);
-		if (h->view != c->view)
-			continue;
-		is_truncated |= h->truncation == TRUNC_PENDING;
-		if (holds_view(h)) {
+		if (h->view == c->view && holds_view(h)) {
 			attr.size = h->snapshot->attr.size;
 			attr.mtime_ns = h->snapshot->attr.mtime_ns;
 		}
 	}
+	has_writer = views_with_writers(n) & inode_view_bit(c->view);
 	inode_unlock(n);
-	if (is_truncated)
+	if (has_writer && is_empty_for_writers(fs, n)) {
 		attr.size = 0;
+		may_cache = false;
+	}
 	entry_stat(fs, n, &attr, may_cache, out);
 	return 0;
 }
@@ -354,12 +426,7 @@ static struct shared_buf *patch(const struct shared_buf *old,
  * is held. */
 static bool shares_view(const struct handle *h)
 {
-	handle_each(other, h->inode)
-	{
-		if (other->view == h->view && handle_is_writable(other))
-			return true;
-	}
-	return false;
+	return views_with_writers(h->inode) & inode_view_bit(h->view);
 }
 
 /* Return true if the reader h stays with the value that ch replaces. n->lock is
@@ -557,9 +624,8 @@ static void report_late_truncation(
 	writeback_report(fs, &opener, n, err);
 }
 
-/* Store an O_TRUNC that no write has followed. It took place at the open, so it
- * is dropped, with TALLY_EPRECOND, if all of the present content is newer, or
- * if some may be that of a lock's next holder. */
+/* Store an O_TRUNC that no write has followed. If it has been overtaken, it is
+ * dropped with TALLY_EPRECOND. */
 static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
     struct remote_at *at, struct tally_attr *out)
 {
@@ -580,23 +646,16 @@ static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
 	err = remote_stat(fs->remote, c, at, out);
 	if (err)
 		return err;
-	if (found.was_empty || attr_generation(out) != found.generation) {
-		attr_cache_set_replacing(n, false);
-		attr_cache_set(fs, n, out, &c->seen, false);
-		return TALLY_EPRECOND;
-	}
-	if (!found.has_outlasted_lock) {
-		s.revision =
-		    0; /* the old content must go, even after an append */
-		return remote_setattr(fs->remote, c, at, &s, out);
-	}
-	/* Perhaps only its attributes have changed. */
-	s.revision = out->revision;
+	attr_cache_set_replacing(n, false);
 	attr_cache_set(fs, n, out, &c->seen, false);
-	err = out->mtime_ns == found.mtime_ns
-		  ? remote_setattr(fs->remote, c, at, &s, out)
-		  : TALLY_EPRECOND;
-	if (err == TALLY_EPRECOND)
+	if (attr_generation(out) != found.generation)
+		return TALLY_EPRECOND;
+	/* Usually, the old content must go even after an append. */
+	s.revision = spares_changes(&found) ? out->revision : 0;
+	err = is_overtaken(&found, out)
+		  ? TALLY_EPRECOND
+		  : remote_setattr(fs->remote, c, at, &s, out);
+	if (err == TALLY_EPRECOND && found.size)
 		report_late_truncation(fs, c, n);
 	return err;
 }
@@ -798,10 +857,10 @@ static void value_refuse(struct fs *fs, struct handle *h, int err)
 	    fs, h->inode, h, &(struct change){.mode = REMOTE_AT}, err);
 }
 
-/* Store a pending O_TRUNC or batch. If that is for the sake of an appender,
- * which may be NULL, a failure leaves the O_TRUNC to its opener's close. */
+/* Store a pending O_TRUNC or batch. If that is for the sake of a write through
+ * "other", which may be NULL, a failure leaves it to its opener's close. */
 static int commit_for(
-    struct fs *fs, struct caller *c, struct inode *n, struct handle *appender)
+    struct fs *fs, struct caller *c, struct inode *n, struct handle *other)
 {
 	struct caller writer = *c;
 	bool truncates;
@@ -818,7 +877,7 @@ static int commit_for(
 	inode_unlock(n);
 	if (!truncates)
 		return entry_commit_batch(fs, c, n);
-	err = change(fs, &writer, n, appender,
+	err = change(fs, &writer, n, other,
 	    (struct change){.mode = REMOTE_REPLACE, .is_deferred = true}, true);
 	(void)kernel_attr_recall(fs, n);
 	c->seen = writer.seen;
@@ -830,17 +889,53 @@ static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 	return commit_for(fs, c, n, NULL);
 }
 
-/* Return true if only other handles have truncated the stored value of h. */
-static bool is_truncated_by_another(const struct handle *h)
+/* Before a change through h, which may be NULL, store or drop the O_TRUNC of
+ * other handles, unless the two can be merged. */
+static int commit_unless_merged(struct fs *fs, struct caller *c,
+    struct inode *n, struct handle *h, bool appends)
 {
-	struct inode *n = h->inode;
-	bool is_truncated;
+	bool must_commit;
 
 	inode_lock(n);
-	is_truncated =
-	    !n->is_pending && !h->truncation && handle_has_truncation(n);
+	must_commit = !n->is_pending && handle_has_truncation(n);
+	must_commit &= !h || !h->truncation;
+	/* An append would replace a log, and leave its followers behind. */
+	must_commit &= appends || is_overtaken(&n->truncated, &n->attr.last);
 	inode_unlock(n);
-	return is_truncated;
+	return must_commit ? commit_for(fs, c, n, h) : 0;
+}
+
+struct sibling_commit {
+	struct fs *fs;
+	struct caller *c;
+	struct handle *writer;
+	int err;
+};
+
+static void commit_sibling(struct inode *n, void *arg)
+{
+	struct sibling_commit *s = arg;
+
+	if (s->err || !handle_any_is_truncating(n))
+		return;
+	s->err = inode_begin_io(s->c, n);
+	if (s->err)
+		return;
+	s->err = commit_for(s->fs, s->c, n, s->writer);
+	inode_end_io(n);
+}
+
+/* Before a change of n, store the O_TRUNC of its other generations, which would
+ * erase it. writer may be NULL. No I/O lock is held. */
+static int commit_siblings(
+    struct fs *fs, struct caller *c, struct inode *n, struct handle *writer)
+{
+	struct sibling_commit s = {.fs = fs, .c = c, .writer = writer};
+
+	/* A replacement overtakes it instead, and remains atomic. */
+	if (!n->is_pending && !(writer && handle_is_truncating(writer)))
+		inode_each_other(fs->inodes, n, commit_sibling, &s);
+	return s.err;
 }
 
 static int value_write(
@@ -849,15 +944,14 @@ static int value_write(
 	struct change ch = {.mode = w->appends ? REMOTE_APPEND : REMOTE_AT,
 	    .offset = w->appends ? 0 : w->offset,
 	    .body = w->bytes};
-	int err = inode_begin_io(c, h->inode);
+	int err = commit_siblings(fs, c, h->inode, h);
 	struct tally_attr attr;
 
+	if (!err)
+		err = inode_begin_io(c, h->inode);
 	if (err)
 		return err;
-	/* Merging the two would replace a log, and leave its followers behind.
-	 */
-	if (w->appends && is_truncated_by_another(h))
-		err = commit_for(fs, c, h->inode, h);
+	err = commit_unless_merged(fs, c, h->inode, h, w->appends);
 	if (!err)
 		err = change(fs, c, h->inode, h, ch, true);
 	if (!err && !h->replaced_at && h->flags & O_TRUNC &&
@@ -876,8 +970,20 @@ static int value_truncate(
     struct fs *fs, struct caller *c, struct inode *n, uint64_t size)
 {
 	/* If it was removed just now, the caller may have meant the name. */
-	return change(fs, c, n, NULL,
-	    (struct change){.mode = REMOTE_AT, .offset = size}, n->is_removed);
+	const bool was_removed = n->is_removed;
+	const struct change ch = {.mode = REMOTE_AT, .offset = size};
+	const int err = commit_unless_merged(fs, c, n, NULL, false);
+
+	return err ? err : change(fs, c, n, NULL, ch, was_removed);
+}
+
+static int value_setattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	const int err =
+	    s->set & REMOTE_SET_SIZE ? commit_siblings(fs, c, n, NULL) : 0;
+
+	return err ? err : entry_setattr(fs, c, n, s);
 }
 
 static void value_retain(struct fs *fs, struct caller *c, struct inode *n)
@@ -1029,12 +1135,15 @@ static int finish_open(
 	inode_lock(n);
 	h->truncation = truncates ? TRUNC_PENDING : TRUNC_NONE;
 	h->record->unstored = truncates;
-	if (truncates)
+	if (truncates) {
 		n->truncated = (struct inode_truncated){
 		    .revision = n->is_pending ? 0 : n->attr.last.revision,
 		    .generation = attr_generation(&n->attr.last),
-		    .mtime_ns = n->attr.last.mtime_ns,
-		    .was_empty = !n->attr.last.size};
+		    .size = n->attr.last.size,
+		    .mtime_ns = n->attr.last.mtime_ns};
+		n->kernel.outdated_views |=
+		    views_with_writers(n) & ~inode_view_bit(h->view);
+	}
 	join_view(h);
 	inode_unlock(n);
 	return 0;
@@ -1092,7 +1201,7 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 
 const struct inode_ops value_ops = {
     .getattr = value_getattr,
-    .setattr = entry_setattr,
+    .setattr = value_setattr,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .choose_view = value_choose_view,

@@ -232,7 +232,8 @@ class Trees:
         if self.random.random() < 0.05:
             name, call = "fchmod", lambda fd: os.fchmod(fd, 0o640)
         if sum(each.inode == h.inode for each in self.handles) > 1 and self.space != "blobs":
-            self.store_truncations()
+            if h.may_hold_truncation or not can_write(h.flags):
+                self.store_truncations()
         if h.may_keep_old_content:
             self.both("fsync", os.fsync, h.fds)
             h.may_keep_old_content = False
@@ -246,6 +247,7 @@ class Trees:
             mode |= 0o700
         calls = {
             "write": lambda p: put(p, body),
+            "empty": lambda p: put(p, b""),
             "append": lambda p: put(p, body, APPEND),
             "unlink": os.unlink,
             "rmdir": os.rmdir,
@@ -256,18 +258,18 @@ class Trees:
             "stat": attributes,
             "read": get,
         }
-        name = self.random.choice(
-            ["write", "append", "truncate", "stat", "read"] if self.shares_files else list(calls))
-        suits = {"write": is_writable, "append": is_writable,
+        name = self.random.choice(["write", "empty", "append", "truncate", "stat", "read"]
+                                  if self.shares_files else list(calls))
+        suits = {"write": is_writable, "empty": is_writable, "append": is_writable,
                  "truncate": os.path.isfile, "read": os.path.isfile,
                  "rmdir": os.path.isdir, "listdir": os.path.isdir}
         paths = self.paths(suits.get(name, os.path.lexists))
-        if name in ("stat", "read", "write"):
+        if name in ("stat", "read", "write", "empty"):
             self.store_truncations()
         if name == "append" and self.space != "blobs" and os.path.isfile(paths[0]):
             body = body[:VALUE_MAX - os.path.getsize(paths[0])]
         self.both(name, calls[name], paths)
-        if name == "write":
+        if name in ("write", "empty"):
             self.record_replacement(paths[0])
 
     def make_directory(self):

@@ -143,6 +143,33 @@ def test_publishing_a_file_includes_the_writes_of_an_earlier_descriptor(
         assert get(f"{there}/{name}") == b"newer"
 
 
+@pytest.mark.parametrize("publish", ["fsync", "unlock", "append", "ftruncate"])
+def test_an_earlier_descriptor_stores_a_later_truncation(there, open_earlier, here, name, publish):
+    earlier = open_earlier(name, APPEND, b"old")
+    fcntl.flock(earlier, fcntl.LOCK_EX)
+    expected = {"append": b"line", "ftruncate": bytes(2)}.get(publish, b"")
+    with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC):
+        {"fsync": lambda: os.fsync(earlier), "unlock": lambda: None,
+         "append": lambda: os.write(earlier, b"line"),
+         "ftruncate": lambda: os.ftruncate(earlier, 2)}[publish]()
+        if publish != "fsync":
+            fcntl.flock(earlier, fcntl.LOCK_UN)
+        assert there.stored(*name.split("/")) == expected
+    assert get(f"{here}/{name}") == expected
+
+
+def test_other_locks_do_not_disturb_a_holder_that_has_emptied_the_file(here, there, name):
+    others = [fork(repeat, os.fsync, os.open(here, os.O_RDONLY)) for _ in range(2)]
+    fd = os.open(f"{here}/{name}", os.O_RDWR)
+    for _ in range(int(os.environ.get("TEST_STEPS") or 100)):
+        put(f"{there}/{name}", os.urandom(2000))
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        put(f"{here}/{name}", b"")
+        assert os.lseek(fd, 0, os.SEEK_END) == 0
+        fcntl.flock(fd, fcntl.LOCK_UN)
+    assert all(map(is_running, others))
+
+
 def test_simultaneous_writes_through_several_generations_are_shared(here, open_earlier, name):
     fds = [open_earlier(name, os.O_RDWR, b"base") for _ in range(2)]
     here.catch_up()

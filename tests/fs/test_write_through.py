@@ -231,7 +231,7 @@ def test_an_unlock_of_another_file_does_not_disturb_a_slow_redirection(here, the
 
 @pytest.mark.parametrize("release", [lambda fd: fcntl.flock(fd, fcntl.LOCK_UN), os.close],
                          ids=["unlock", "close"])
-@pytest.mark.parametrize("end", ["close", "fsync", "append", "write"])
+@pytest.mark.parametrize("end", ["close", "fsync", "append", "seek", "ftruncate", "write"])
 def test_a_truncation_that_outlasts_its_lock_keeps_the_next_holders_data(
         here, there, space, release, end):
     name = f"{space}/{os.urandom(8).hex()}"
@@ -241,16 +241,26 @@ def test_a_truncation_that_outlasts_its_lock_keeps_the_next_holders_data(
     with opened(f"{here}/{name}", CREATE) as fd:
         release(ours)
         fcntl.flock(theirs, fcntl.LOCK_EX)
+        before = os.stat(f"{there}/{name}")
         put(f"{there}/{name}", b"+theirs", APPEND)
+        os.utime(f"{there}/{name}", ns=(0, before.st_mtime_ns))
         if end == "fsync":
             assert outcome(os.fsync, fd) == "ENOLCK"
         elif end == "append":
             put(f"{here}/{name}", b"+ours", APPEND)
+        elif end == "seek":
+            with open(f"{here}/{name}", "r+b") as file:
+                file.seek(0, os.SEEK_END)
+                file.write(b"+ours")
+        elif end == "ftruncate":
+            with opened(f"{here}/{name}", os.O_WRONLY) as other:
+                os.ftruncate(other, 7)
         elif end == "write":  # outside the lock, this overwrites their data on a disk too
             os.write(fd, b"new")
-    expected = {"append": b"old+theirs+ours", "write": b"new"}.get(end, b"old+theirs")
+    expected = {"append": b"old+theirs+ours", "seek": b"old+theirs+ours", "ftruncate": b"old+the",
+                "write": b"new"}.get(end, b"old+theirs")
     assert get(f"{here}/{name}") == here.stored(*name.split("/")) == expected
-    if end in ("close", "append"):  # no call has failed
+    if end not in ("fsync", "write"):
         assert b"before unlocking" in get(f"{here}/ctl/last_error")
 
 
