@@ -73,6 +73,8 @@ libfs_a_SOURCES = \
 	fs/kv/entry.h \
 	fs/kv/prefetch.c \
 	fs/kv/prefetch.h \
+	fs/kv/truncation.c \
+	fs/kv/truncation.h \
 	fs/kv/value.c \
 	fs/kv/value.h \
 	fs/lock/held.c \

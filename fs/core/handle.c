@@ -283,6 +283,18 @@ bool handle_reads_old_generation(const struct handle *h)
 	       h->own_generation != present;
 }
 
+uint64_t handle_writer_views(struct inode *n)
+{
+	uint64_t views = 0;
+
+	handle_each(h, n)
+	{
+		if (handle_is_writable(h))
+			views |= inode_view_bit(h->view);
+	}
+	return views;
+}
+
 uint64_t handle_present_views(struct inode *n)
 {
 	uint64_t views = 0;

@@ -136,5 +136,7 @@ bool handle_reads_old_generation(const struct handle *h);
 /* With inode.lock held: return a bit for each view of the stored file n that
  * has any other handle. */
 uint64_t handle_present_views(struct inode *n);
+/* Likewise for each view that has a writer. */
+uint64_t handle_writer_views(struct inode *n);
 
 #endif

@@ -59,81 +59,13 @@
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 #include "fs/kv/prefetch.h"
+#include "fs/kv/truncation.h"
 #include "fs/supervisor/supervisor.h"
 #include "wire/api/name.h"
 
 enum {
 	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */
 };
-
-/* --- pending truncations */
-
-/* Return true if no change since the open that found t may be erased. */
-static bool spares_changes(const struct inode_truncated *t)
-{
-	return !t->size || t->has_outlasted_lock;
-}
-
-/* Return true if the O_TRUNC that found t must leave the version "now" alone.
- * It took place at the open, so that is the case if all of the present content
- * is newer, or if some may be that of a lock's next holder. */
-static bool is_overtaken(
-    const struct inode_truncated *t, const struct tally_attr *now)
-{
-	if (now->revision <= t->revision)
-		return false;
-	if (attr_generation(now) != t->generation)
-		return true;
-	if (!spares_changes(t))
-		return false;
-	return now->size != t->size || now->mtime_ns != t->mtime_ns;
-}
-
-/* Return true if an O_TRUNC of n is to empty this version. n->lock is held. */
-static bool will_be_emptied(struct inode *n, const struct tally_attr *version)
-{
-	return handle_has_truncation(n) &&
-	       !is_overtaken(&n->truncated, version);
-}
-
-struct truncation_search {
-	struct tally_attr version;
-	bool is_found;
-};
-
-static void find_truncation(struct inode *n, void *arg)
-{
-	struct truncation_search *s = arg;
-
-	inode_lock(n);
-	s->is_found |= will_be_emptied(n, &s->version);
-	inode_unlock(n);
-}
-
-/* Return true if the writers of n must find it empty. */
-static bool is_empty_for_writers(struct fs *fs, struct inode *n)
-{
-	struct truncation_search s = {0};
-
-	attr_cache_last(n, &s.version);
-	find_truncation(n, &s);
-	if (!n->is_pending)
-		inode_each_other(fs->inodes, n, find_truncation, &s);
-	return s.is_found;
-}
-
-/* Return a bit for each view of n that has a writer. n->lock is held. */
-static uint64_t views_with_writers(struct inode *n)
-{
-	uint64_t views = 0;
-
-	handle_each(h, n)
-	{
-		if (handle_is_writable(h))
-			views |= inode_view_bit(h->view);
-	}
-	return views;
-}
 
 /* --- reading */
 
@@ -199,7 +131,7 @@ static unsigned value_choose_view(struct inode *n)
 		unusable |= (uint64_t)holds_view(h) << h->view;
 	}
 	if (truncated || handle_has_truncation(n))
-		truncated |= views_with_writers(n);
+		truncated |= handle_writer_views(n);
 	if (n->attr.last.size)
 		unusable |= truncated;
 	inode_unlock(n);
@@ -333,9 +265,9 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 	bool fills_old_pages;
 	int err;
 
-	if (handle_is_writable(h) && is_empty_for_writers(fs, h->inode)) {
+	if (handle_is_writable(h) && truncation_is_in_effect(fs, h->inode)) {
 		entry_revalidate(fs, c, h->inode);
-		if (is_empty_for_writers(fs, h->inode))
+		if (truncation_is_in_effect(fs, h->inode))
 			return 0;
 	}
 	inode_lock(h->inode);
@@ -372,9 +304,9 @@ static int value_getattr(
 			attr.mtime_ns = h->snapshot->attr.mtime_ns;
 		}
 	}
-	has_writer = views_with_writers(n) & inode_view_bit(c->view);
+	has_writer = handle_writer_views(n) & inode_view_bit(c->view);
 	inode_unlock(n);
-	if (has_writer && is_empty_for_writers(fs, n)) {
+	if (has_writer && truncation_is_in_effect(fs, n)) {
 		attr.size = 0;
 		may_cache = false;
 	}
@@ -426,7 +358,7 @@ static struct shared_buf *patch(const struct shared_buf *old,
  * is held. */
 static bool shares_view(const struct handle *h)
 {
-	return views_with_writers(h->inode) & inode_view_bit(h->view);
+	return handle_writer_views(h->inode) & inode_view_bit(h->view);
 }
 
 /* Return true if the reader h stays with the value that ch replaces. n->lock is
@@ -651,8 +583,8 @@ static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
 	if (attr_generation(out) != found.generation)
 		return TALLY_EPRECOND;
 	/* Usually, the old content must go even after an append. */
-	s.revision = spares_changes(&found) ? out->revision : 0;
-	err = is_overtaken(&found, out)
+	s.revision = truncation_spares_changes(&found) ? out->revision : 0;
+	err = truncation_is_overtaken(&found, out)
 		  ? TALLY_EPRECOND
 		  : remote_setattr(fs->remote, c, at, &s, out);
 	if (err == TALLY_EPRECOND && found.size)
@@ -900,7 +832,8 @@ static int commit_unless_merged(struct fs *fs, struct caller *c,
 	must_commit = !n->is_pending && handle_has_truncation(n);
 	must_commit &= !h || !h->truncation;
 	/* An append would replace a log, and leave its followers behind. */
-	must_commit &= appends || is_overtaken(&n->truncated, &n->attr.last);
+	must_commit &=
+	    appends || truncation_is_overtaken(&n->truncated, &n->attr.last);
 	inode_unlock(n);
 	return must_commit ? commit_for(fs, c, n, h) : 0;
 }
@@ -1142,7 +1075,7 @@ static int finish_open(
 		    .size = n->attr.last.size,
 		    .mtime_ns = n->attr.last.mtime_ns};
 		n->kernel.outdated_views |=
-		    views_with_writers(n) & ~inode_view_bit(h->view);
+		    handle_writer_views(n) & ~inode_view_bit(h->view);
 	}
 	join_view(h);
 	inode_unlock(n);
