@@ -105,7 +105,8 @@ struct inode_kernel {
 
 	/* Since the last refresh: a bit for each view that missed a change. */
 	_Atomic uint64_t outdated_views;
-	uint64_t paged_views;    /* and for each whose pages were filled */
+	uint64_t paged_views;    /* for each whose pages were filled */
+	uint64_t stale_views;    /* and for those whose pages may be wrong */
 	_Atomic uint64_t ticket; /* of that refresh's drop */
 	unsigned drops;          /* by all refreshes */
 };

@@ -61,10 +61,21 @@ void kernel_attr_set_lent(struct inode *n)
 	inode_unlock(n);
 }
 
-void kernel_attr_set_paged(struct inode *n, uint64_t views)
+void kernel_attr_set_paged(const struct handle *h)
+{
+	struct inode *n = h->inode;
+
+	inode_lock(n);
+	n->kernel.paged_views |= inode_view_bit(h->view);
+	if (handle_reads_old_generation(h))
+		n->kernel.stale_views |= inode_view_bit(h->view);
+	inode_unlock(n);
+}
+
+void kernel_attr_set_stale(struct inode *n)
 {
 	inode_lock(n);
-	n->kernel.paged_views |= views;
+	n->kernel.paged_views = n->kernel.stale_views = UINT64_MAX;
 	inode_unlock(n);
 }
 
@@ -101,8 +112,11 @@ static void recall_sibling(struct inode *n, void *fs)
 	(void)recall(fs, n, UINT64_MAX);
 }
 
-void kernel_attr_after_write(struct fs *fs, const struct inode *n)
+void kernel_attr_after_write(struct fs *fs, struct inode *n)
 {
+	inode_lock(n);
+	n->kernel.stale_views |= n->kernel.paged_views;
+	inode_unlock(n);
 	inode_each_other(fs->inodes, n, recall_sibling, fs);
 }
 
@@ -143,6 +157,7 @@ static void send_drop(struct inode *n, unsigned view, const struct stat *s)
 	if (size || has_pages(n, view))
 		k->ticket = dropper_send(inode_node_id(n, view), size);
 	k->paged_views &= ~inode_view_bit(view);
+	k->stale_views &= ~inode_view_bit(view);
 	k->size = MAX(k->size, size);
 	k->drops++;
 	if (s)
@@ -157,7 +172,8 @@ void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n)
 
 	/* Of several holders, only the first invalidates, and all wait. */
 	inode_lock(n);
-	if (is_outdated(n, c->view) || has_pages(n, c->view))
+	if (is_outdated(n, c->view) ||
+	    (n->kernel.stale_views & inode_view_bit(c->view)))
 		send_drop(n, c->view, has_size ? &s.st : NULL);
 	inode_unlock(n);
 	kernel_attr_wait(c, n);

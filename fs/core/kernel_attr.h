@@ -24,7 +24,8 @@
  * sendfile(2), copy_file_range(2), mappings and the offset of an append use the
  * copy without a request. For them, a lock raises the size of its own file and
  * of its user's other open files. FUSE has no notification that lowers it, but
- * a short read does (fuse/read_order.h).
+ * a short read does (fuse/read_order.h). An invalidation cancels that too, so a
+ * lock drops only pages that may be wrong: those of another holder are not.
  *
  * All functions are thread-safe, and take inode.lock.
  */
@@ -38,15 +39,17 @@ int kernel_attr_get(struct fs *fs, struct caller *c, struct inode *n,
     struct inode_stat *out) TALLY_MUST_CHECK;
 /* Record a loan that was made in another way. */
 void kernel_attr_set_lent(struct inode *n);
-/* Record a read that fills n's pages. views has a bit for each view. */
-void kernel_attr_set_paged(struct inode *n, uint64_t views);
+/* Record a read that fills the pages of h's view. */
+void kernel_attr_set_paged(const struct handle *h);
+/* Record that the pages of any view of n may be wrong. */
+void kernel_attr_set_stale(struct inode *n);
 
 /* End n's loan, if it has one. Does not block. Returns 0 or -errno, which is
  * -ENOENT if the kernel does not know n yet. */
 int kernel_attr_recall(struct fs *fs, struct inode *n);
-/* After a write to n, do that for its siblings (inode.h), and record that
- * they need a refresh. */
-void kernel_attr_after_write(struct fs *fs, const struct inode *n);
+/* After a write to n or a discard, do that for its siblings (inode.h), and
+ * record that they and n's pages need a refresh. */
+void kernel_attr_after_write(struct fs *fs, struct inode *n);
 /* The same for an open file at a barrier. */
 void kernel_attr_expire(struct fs *fs, struct inode *n);
 

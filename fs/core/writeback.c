@@ -172,6 +172,7 @@ void writeback_discard(struct fs *fs, struct inode *n, int err)
 	n->ops->discard(fs, n);
 	writeback_remove(fs, n);
 	(void)kernel_attr_recall(fs, n);
+	kernel_attr_after_write(fs, n);
 }
 
 int writeback_check_repeatable(

@@ -364,7 +364,7 @@ static void fill_pages(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 
 	o.c.fills_pages = true;
 	if (!err) {
-		kernel_attr_set_paged(h->inode, inode_view_bit(h->view));
+		kernel_attr_set_paged(h);
 		err = do_read(&o, h, (uint64_t)offset, size, &data);
 	}
 	if (!err && !data.bytes.len) {

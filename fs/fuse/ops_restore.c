@@ -46,7 +46,7 @@ static void invalidate(struct inode *n, void *arg)
 	struct fs *fs = arg;
 
 	kernel_attr_set_lent(n);
-	kernel_attr_set_paged(n, UINT64_MAX);
+	kernel_attr_set_stale(n);
 	(void)kernel_attr_recall(fs, n);
 	if (fs->no_open)
 		attr_cache_lend_any(n);

@@ -393,6 +393,24 @@ def test_readahead_beyond_the_end_does_not_displace_it(sandbox, there, name, fla
                 assert_same(os.pread(copy.fileno(), 1 << 20, 0), body[:size])
 
 
+def test_a_shared_lock_does_not_disturb_the_other_holders(sandbox, there, name):
+    def copy(fd, delay_s):
+        time.sleep(delay_s)  # so that some are granted during another's READ
+        fcntl.flock(fd, fcntl.LOCK_SH)
+        return send(fd, 9999, 0)
+
+    mount = Mount(sandbox, there.node, "slow", wrapper=["env", "TEST_FORCED_WAITS=100"]).start()
+    with ThreadPoolExecutor(6) as pool:
+        for size in range(400, 415):
+            put(f"{mount}/{name}", body := os.urandom(20000))
+            fds = [os.open(f"{mount}/{name}", os.O_RDONLY) for _ in range(6)]
+            os.truncate(f"{there}/{name}", size)
+            for got in list(pool.map(copy, fds, [n / 1000 for n in range(6)])):
+                assert_same(got, body[:size])
+            for fd in fds:
+                os.close(fd)
+
+
 def test_fstat_gives_the_kernel_what_an_earlier_descriptor_has_written(here, open_earlier, name):
     earlier = open_earlier(name, APPEND, b"new")
     fcntl.flock(earlier, fcntl.LOCK_EX)
