@@ -49,6 +49,7 @@
 #include "daemon/util/node_id.h"
 #include "daemon/util/pid_file.h"
 #include "daemon/util/reserve.h"
+#include "offline/peek.h"
 #include "wire/record/history.h"
 
 enum {
@@ -592,37 +593,6 @@ static int main_status(const struct daemon *d, int err)
 
 /* --- joining */
 
-static void on_format_raised(struct proposal *p)
-{
-	struct host *h = p->arg;
-
-	h->is_selecting_format = false;
-	if (p->err)
-		tally_log(TALLY_LOG_WARN,
-		    "cannot select the newest log format; run "
-		    "`tally upgrade finalize`",
-		    F_ERR(p->err), F_END);
-	host_proposal_fini(p);
-	free(p);
-}
-
-/* Make the newest log format the first command of a new cluster. */
-static void main_raise_format(struct daemon *d)
-{
-	const struct cmd op = {.type = CMD_FORMAT,
-	    .space = TALLY_SPACE_KEYS,
-	    .format.version = cmd_version_max()};
-	struct proposal *p = tally_new(struct proposal);
-
-	scheduler_expect_format(d->host, op.format.version);
-	d->host->is_selecting_format = true;
-	p->arg = d->host;
-	p->direct = true;
-	p->on_done = on_format_raised;
-	if (host_propose(d->host, &op, p))
-		on_format_raised(p);
-}
-
 /* Start as the only member of a new cluster. */
 static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 {
@@ -635,9 +605,6 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 		err = peer_file_save(d->conf.data_dir, &d->saved, msg);
 	if (!err)
 		err = main_run(d, msg);
-	/* A restored store has the format of its source. */
-	if (!err && !d->inspection.has_state)
-		main_raise_format(d);
 	if (!err)
 		tally_log(TALLY_LOG_INFO, "bootstrapped a new cluster",
 		    F_STR("data_dir", d->conf.data_dir),
@@ -897,6 +864,8 @@ int main(int argc, char **argv)
 		main_fail(&msg);
 	tally_env_warn_unknown(NULL);
 	conf_warn_unused(&d->conf);
+	if (peek_check_release(d->conf.data_dir, &msg))
+		main_exit(check_only ? EXIT_CANNOT : EXIT_CORRUPT, &msg);
 	if (check_only) {
 		if (startup_check(&d->conf, &msg) == 0)
 			return 0;

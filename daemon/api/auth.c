@@ -689,24 +689,6 @@ static bool needs_target_check(const struct request *r)
 	return a->has_path || r->op->kind != OP_WRITE;
 }
 
-/* Return true if the request could get a directory above its key's prefix as
- * its own. Later log formats prevent that themselves; see fsm_owns_parent(). */
-static bool could_own_shared_parent(const struct request *r)
-{
-	const struct tally_bytes prefix = r->client.caller.prefix;
-
-	/* "hosts/a/" and "hosts/a" have such a directory, but not "hosts/". */
-	if (!prefix.len || !memchr(prefix.p, '/', prefix.len - 1))
-		return false;
-	/* A mount creates entries in a directory that exists. */
-	if (r->args.common.parent)
-		return false;
-	if (r->args.common.at && !tally_path_parent(r->args.path))
-		return false;
-	return apply_log_format(r->host->parts.apply) <
-	       CMD_VERSION_SHARED_PARENTS;
-}
-
 int auth_arguments(struct request *r)
 {
 	const struct args *a = &r->args;
@@ -714,8 +696,6 @@ int auth_arguments(struct request *r)
 
 	if (acts_on_open_file(r))
 		r->client.caller.flags |= CMD_CALLER_HAS_OPEN;
-	if (could_own_shared_parent(r))
-		r->client.caller.flags &= ~(unsigned)CMD_CALLER_OWNS_PARENTS;
 	if (err || !needs_target_check(r))
 		return err;
 	return request_check_target(r, a->path);

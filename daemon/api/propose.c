@@ -494,17 +494,6 @@ int propose_expect_revision(
 	return 0;
 }
 
-/* Until the upgrade is finalized, every node must build the same commands as
- * release 0.12.0, and be able to read what they store. */
-static bool distinguishes_users(const struct request *r)
-{
-	struct apply *apply = r->host->parts.apply;
-
-	if (!r->client.has_key || !apply)
-		return false;
-	return apply_log_format(apply) >= CMD_VERSION_KEY_USERS;
-}
-
 /* Return the user in X-Tally-Caller, for whom a mount acts. */
 static struct history_claim mount_user(const struct request *r)
 {
@@ -532,41 +521,20 @@ static void add_claim(struct request *r, struct cmd_caller *caller)
 	tally_buf_fini(&node);
 }
 
-struct cmd_fence propose_fence(const struct request *r)
-{
-	struct cmd_fence fence = r->headers.fence;
-
-	/* Act like the members that do not know Tally-Job-Fence. */
-	if (fence.job &&
-	    apply_log_format(r->host->parts.apply) < CMD_VERSION_JOB_FENCES)
-		fence.job = 0;
-	return fence;
-}
-
-struct cmd_fence propose_admin_fence(const struct request *r)
-{
-	struct apply *apply = r->host->parts.apply;
-
-	if (!apply || apply_log_format(apply) < CMD_VERSION_ADMIN_FENCES)
-		return (struct cmd_fence){0};
-	return r->headers.fence;
-}
-
 struct tally_bytes propose_idempotency_key(struct request *r)
 {
 	const struct common_args *a = &r->args.common;
 	const uint32_t uid = mount_user(r).uid;
 	uint8_t salt[crypto_generichash_KEYBYTES_MIN] = {0}, hash[CMD_HASH_LEN];
 
-	/* A mount's own keys are unique, and must remain valid for its retries
-	 * while an upgrade is finalized. */
+	/* A mount's own keys are unique. */
 	if (!a->has_id)
 		return r->headers.idempotency_key;
 	/* Root holds the API key, and may repeat the write without the mount.
 	 */
 	if (uid == 0)
 		return a->id;
-	if (!a->id.len || !distinguishes_users(r))
+	if (!a->id.len || !r->client.has_key)
 		return a->id;
 	put_le32(salt, uid);
 	(void)crypto_generichash(
@@ -586,10 +554,10 @@ void propose_set_author(struct request *r, struct cmd_caller *caller)
 	caller->node = tally_bytes_str(
 	    node && *node_name(node) ? node_name(node) : "unnamed");
 	caller->name = c->key_name;
-	if (distinguishes_users(r))
+	if (c->has_key) {
 		add_claim(r, caller);
-	if (c->has_key)
 		return;
+	}
 	if (cluster->is_unix)
 		user_name(caller->author_uid, name);
 	else
@@ -626,7 +594,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		propose_set_author(r, &cmd->caller);
 	if (r->op->kind == OP_WRITE) {
 		cmd->idem = propose_idempotency_key(r);
-		cmd->fence = propose_fence(r);
+		cmd->fence = r->headers.fence;
 	}
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->proposal.on_done = on_result;

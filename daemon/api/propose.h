@@ -28,11 +28,6 @@ void propose_set_author(struct request *r, struct cmd_caller *caller);
  * state machine scopes it to the API key, so the "id" of a user who shares that
  * key through a mount is hashed with the user's number. */
 struct tally_bytes propose_idempotency_key(struct request *r);
-/* Return as much of r's fence as the cluster's log format can hold. */
-struct cmd_fence propose_fence(const struct request *r);
-/* Likewise for a restore, and for clearing or deleting a tenant, which have no
- * fence before log format 13. */
-struct cmd_fence propose_admin_fence(const struct request *r);
 
 /* Propose cmd, which is copied. For an operation of kind OP_WRITE, it gets the
  * request's idempotency key and fence. Unless cmd names a tenant, it runs in

@@ -97,14 +97,14 @@ static void on_reply(int err, struct tally_bytes body, void *arg)
 	pthread_mutex_unlock(&b->lock);
 }
 
-/* Send the whole chunk to a member that lacks the base or runs 0.12.0. Do so
- * even if a majority has replied, or it would lack the base of the next patch
- * too. Runs on the peer thread. */
+/* Send the whole chunk to a member that lacks the base. Do so even if a
+ * majority has replied, or it would lack the base of the next patch too. Runs
+ * on the peer thread. */
 static void on_patch_reply(int err, struct tally_bytes body, void *arg)
 {
 	struct blob_call *a = arg;
 
-	if (err != TALLY_ENOTFOUND && err != TALLY_EVERSION) {
+	if (err != TALLY_ENOTFOUND) {
 		on_reply(err, body, a);
 		return;
 	}

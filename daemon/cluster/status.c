@@ -441,7 +441,9 @@ void cluster_status_tick(struct cluster *cl, int64_t now_ms)
 	v = node_view(cl->opts.node);
 	if (v.is_leader)
 		status_lead(cl);
-	status_set_format(cl, apply_log_format(cl->opts.apply));
+	/* The store of another node may not have the log's first entry yet. */
+	if (v.ready)
+		status_set_format(cl, apply_log_format(cl->opts.apply));
 	is_ready = status_is_ready(cl, &v);
 	if (is_ready != cl->was_ready)
 		cluster_on_state(cl);

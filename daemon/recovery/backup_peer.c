@@ -203,7 +203,7 @@ struct object_store *backup_peer_open(struct host *h, uint64_t node_id)
 	    .list = remote_list};
 	struct peer_store *p = tally_new(struct peer_store);
 
-	*p = (struct peer_store){{&backend}, h, node_id, false};
+	*p = (struct peer_store){{.backend = &backend}, h, node_id, false};
 	return &p->base;
 }
 

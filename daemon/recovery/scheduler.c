@@ -232,8 +232,7 @@ static void retention_start_if_due(
 	    .time = {time.earliest_ns, time.is_confirmed,
 		MAX(time.earliest_ns - aged_ns, 0)},
 	    .limits = limits_of(sched->host->opts.conf),
-	    .log_format = MAX(sched->expected_format,
-		apply_log_format(sched->host->parts.apply)),
+	    .log_format = apply_log_format(sched->host->parts.apply),
 	    .is_leader = sched->node.is_leader,
 	    .is_bucket = object_store_is_s3(p->path),
 	    .revision = apply_visible_revision(sched->host->parts.apply),
@@ -378,14 +377,6 @@ uint64_t scheduler_request_pass(struct repo_scheduler *sched,
 	p->is_requested |= reason == PASS_REQUESTED;
 	(void)uv_async_send(&sched->wake);
 	return p->passes_begun + 1;
-}
-
-void scheduler_expect_format(struct host *h, uint32_t log_format)
-{
-	struct repo_scheduler *sched = scheduler_lock(h);
-
-	sched->expected_format = log_format;
-	scheduler_unlock(sched);
 }
 
 void scheduler_wake(struct host *h)

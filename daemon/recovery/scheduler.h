@@ -52,10 +52,6 @@ void scheduler_explain_full(struct host *h, int err, struct tally_errmsg *msg);
  * that is replicated, or briefly if there is no quorum. */
 void scheduler_record_backup(struct host *h, const struct manifest *m);
 
-/* Announce the log format that the first command of a new cluster selects, so
- * that its first base already has it. */
-void scheduler_expect_format(struct host *h, uint32_t log_format);
-
 /* Have the retention workers run a PASS_REQUESTED soon. Does not block. */
 void scheduler_wake(struct host *h);
 /* Have a location's retention worker run a pass that begins after this call,

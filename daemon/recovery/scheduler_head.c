@@ -79,8 +79,6 @@ static void merge_row(struct tally_bytes rows, struct head_copy *c)
 	    (strcmp(row.backup, c->stored.backup) != 0 &&
 		strcmp(row.backup, known->backup) > 0))
 		strcpy(known->backup, row.backup);
-	if (known->mount_len == c->stored.mount_len)
-		known->mount_len = row.mount_len;
 	known->is_scanned |= row.is_scanned;
 	c->stored = row;
 }

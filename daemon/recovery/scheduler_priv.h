@@ -133,7 +133,6 @@ struct repo_scheduler {
 	/* As of the current tick. */
 	tally_msec now_ms;
 	struct node_view node;
-	uint32_t expected_format; /* see scheduler_expect_format; or 0 */
 	bool is_active; /* the node has a valid copy of its cluster's state */
 
 	enum {

@@ -7,9 +7,9 @@
  *
  *  - A path whose head is blank is new to this node. It claims the marker of a
  *    shared directory, and otherwise creates one with its first write.
- *  - Any other path was used by 0.12.0, or the record of the claim is lost. The
- *    directory is adopted only if it holds what the head says, since the volume
- *    may be absent during the upgrade.
+ *  - For any other path, the record of the claim is lost. The directory is
+ *    adopted only if it holds what the head says, since the volume may be
+ *    absent.
  *
  * A bucket has no marker. One that is absent fails each request, and its head
  * reveals one that was emptied.
@@ -171,7 +171,6 @@ static int accept_location(struct host *h, enum location_kind kind,
 		    F_STR("location", p->path),
 		    F_STR("forgotten_backup", p->head.known.backup), F_END);
 		p->head.known.backup[0] = '\0';
-		p->head.known.mount_len = 0;
 		p->report.is_valid = p->is_absent = false;
 		p->is_woken = *has_accepted = true;
 		heads_hurry(sched);

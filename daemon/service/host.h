@@ -65,8 +65,6 @@ struct host {
 	struct host_parts parts; /* all NULL until host_connect */
 	struct http_server *http;
 	bool certificate_omits_node; /* set by certificate_load */
-	/* A new cluster's first command is pending. Any thread. */
-	_Atomic bool is_selecting_format;
 	bool is_stopping;
 	bool is_draining;    /* see host_set_draining */
 	bool has_stuck_jobs; /* see host_drain */

@@ -158,9 +158,6 @@ static const char *serving_unready(
 		    "the disk is not responding: %s", alarm);
 		return reason;
 	}
-	/* Requests that need the newest format would still be refused. */
-	if (s->has_leader && h->is_selecting_format)
-		return "the new cluster is starting";
 	if (s->has_leader)
 		return s->node.is_leader ? NULL
 					 : follower_unready(h, s, reason);

@@ -4,9 +4,11 @@
 
 #include "daemon/status/verdict.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "daemon/status/status.h"
 #include "daemon/util/alarm.h"
@@ -197,6 +199,21 @@ static void check_redundancy(struct verdict *v, const struct status *s)
 		    s->healthy_voters, s->voters);
 }
 
+/* A rolling upgrade waits for a healthy cluster, so this is only a notice. */
+static void check_format(struct verdict *v, const struct status *s)
+{
+	uint32_t newest = 0;
+
+	for (size_t i = 0; i < s->n_members; i++)
+		newest = MAX(newest, s->members[i].info.format_max);
+	if (s->store.log_format && s->store.log_format < newest)
+		verdict_add(v, VERDICT_NOTICE, "unfinalized", "",
+		    "once all nodes are upgraded and you no longer want to roll back, run `tally upgrade finalize`",
+		    "the cluster still writes format %" PRIu32
+		    ", so the features of format %" PRIu32 " are off",
+		    s->store.log_format, newest);
+}
+
 static bool explains_unready(const struct verdict *v, const char *name)
 {
 	for (size_t i = 0; i < v->n; i++)
@@ -226,6 +243,7 @@ void verdict_judge(struct verdict *v, const struct status *s)
 		check_size(v, s);
 	if (s->has_leader && s->voters > 1)
 		check_redundancy(v, s);
+	check_format(v, s);
 	verdict_check_thresholds(v, s);
 }
 

@@ -20,7 +20,7 @@
 
 #define NODE_ID_NEXT "next-node.json"
 
-enum { NODE_ID_FILE_MAX = 4096, NODE_ID_FORMAT = 1 };
+enum { NODE_ID_FILE_MAX = 4096, NODE_ID_FORMAT = 2 };
 
 static const uint64_t node_id_max = (1ULL << 53) - 1; /* exact in JSON */
 

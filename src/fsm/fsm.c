@@ -259,7 +259,7 @@ int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 uint32_t fsm_log_format(const struct store_state *st)
 {
-	return st->log_format > CMD_VERSION ? st->log_format : CMD_VERSION;
+	return st->log_format ? st->log_format : cmd_version_max();
 }
 
 /* Finish the current revision, if any. The next change starts a new one. */
@@ -451,6 +451,9 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	err = 0;
+	/* No command can run before its cluster has a format. */
+	if (!store_state(t)->log_format)
+		store_state(t)->log_format = e.version;
 	f->has_expired = expiry_ms && expiry_ms <= e.time_ns / NS_PER_MS;
 	f->oldest_ns = 0;
 	f->meter = (struct fsm_meter){.budget = e.budget};

@@ -56,7 +56,7 @@ static int hash_command(
 	int err = 0;
 
 	op.max_size = op.default_ttl_ms = 0;
-	op.fence.job = 0; /* omitted until the node has log format 13 */
+	op.fence.job = 0; /* another job may repeat the request */
 	op.caller = (struct cmd_caller){
 	    .uid = op.caller.uid, .prefix = op.caller.prefix};
 	if (op.type == CMD_SET)

@@ -390,12 +390,6 @@ int fsm_session_adjust(
 int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);
 /* Set lock_session.is_revoked, and store the lease in ms as r->number. */
 int fsm_session_revoke(struct fsm_ctx *c, uint64_t id, struct cmd_result *r);
-/* End a session if it still exists, and has neither grants nor waits. */
-int fsm_session_end_if_empty(struct fsm_ctx *c, uint64_t id);
-/* Remove the grants and waits that were requested in log format 12 by a path
- * which no longer names the file ino. Preserves fsm->record. */
-int fsm_lock_drop_name(
-    struct fsm_ctx *c, struct tally_bytes path, uint64_t ino);
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits);
 /* Remove a session's grants and waits on one file. Up to *reclaimable grants
@@ -471,8 +465,7 @@ void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e);
 int fsm_check_new_name(struct fsm_ctx *c, const struct cmd *op);
 /* Return true if dir, a missing ancestor of a path that the caller may create,
  * is stored with the owner of the new entry. */
-bool fsm_owns_parent(struct store_txn *t, const struct cmd_caller *caller,
-    struct tally_bytes dir);
+bool fsm_owns_parent(const struct cmd_caller *caller, struct tally_bytes dir);
 /* Store e as a new entry at op->key, with the missing parents that the caller
  * owns. A refusal changes nothing. */
 int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,

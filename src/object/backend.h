@@ -46,6 +46,8 @@ struct object_backend {
 /* Backends embed this as the first member of their own structs. */
 struct object_store {
 	const struct object_backend *backend;
+	object_guard_fn *guard; /* NULL once it has approved */
+	void *guard_arg;
 };
 
 struct object_store *object_directory_open(

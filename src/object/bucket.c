@@ -269,7 +269,7 @@ int object_bucket_open(const char *url, const struct object_store_opts *opts,
 	if (err)
 		return err;
 	b = tally_new(struct bucket);
-	*b = (struct bucket){{&backend}, client};
+	*b = (struct bucket){{.backend = &backend}, client};
 	*out = &b->base;
 	return 0;
 }

@@ -65,10 +65,28 @@ void object_store_close(struct object_store *s)
 		s->backend->close(s);
 }
 
+void object_store_guard(struct object_store *s, object_guard_fn *fn, void *arg)
+{
+	s->guard = fn;
+	s->guard_arg = arg;
+}
+
+static int check_change(
+    struct object_store *s, const char *name, struct tally_errmsg *msg)
+{
+	int err = check_name(name, msg);
+
+	if (!err && s->guard)
+		err = s->guard(s->guard_arg, msg);
+	if (!err)
+		s->guard = NULL;
+	return err;
+}
+
 int object_put(struct object_store *s, const char *name,
     struct tally_bytes data, struct tally_errmsg *msg)
 {
-	int err = check_name(name, msg);
+	int err = check_change(s, name, msg);
 
 	return err ? err : s->backend->put(s, name, data, false, msg);
 }
@@ -76,7 +94,7 @@ int object_put(struct object_store *s, const char *name,
 int object_put_deferred(struct object_store *s, const char *name,
     struct tally_bytes data, struct tally_errmsg *msg)
 {
-	int err = check_name(name, msg);
+	int err = check_change(s, name, msg);
 
 	if (err)
 		return err;
@@ -94,7 +112,7 @@ int object_create(struct object_store *s, const char *name,
     struct tally_bytes data, struct tally_errmsg *msg)
 {
 	struct tally_buf old;
-	int err = check_name(name, msg);
+	int err = check_change(s, name, msg);
 
 	if (!err)
 		err = s->backend->put(s, name, data, true, msg);
@@ -159,7 +177,7 @@ int object_get(struct object_store *s, const char *name, struct tally_buf *out,
 int object_delete(
     struct object_store *s, const char *name, struct tally_errmsg *msg)
 {
-	int err = check_name(name, msg);
+	int err = check_change(s, name, msg);
 
 	return err ? err : s->backend->remove(s, name, msg);
 }

@@ -73,6 +73,11 @@ int object_store_open(const char *location,
 /* Free s, which may be NULL. */
 void object_store_close(struct object_store *s);
 
+/* Have fn approve the first change through s. Until it has returned 0, it is
+ * called before each change, which fails with its error. fn may read s. */
+typedef int object_guard_fn(void *arg, struct tally_errmsg *msg);
+void object_store_guard(struct object_store *s, object_guard_fn *fn, void *arg);
+
 /* Store data, replacing any object of that name. */
 int object_put(struct object_store *s, const char *name,
     struct tally_bytes data, struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -4,7 +4,45 @@
 
 #include "offline/peek.h"
 
+#include <stdlib.h>
 #include <string.h>
+
+#include "base/file.h"
+#include "base/json_reader.h"
+#include "base/mem.h"
+
+enum { NODE_FILE_MAX = 4096, NODE_FORMAT_OLD = 1 };
+
+/* This identifies a directory whose store is missing or corrupt. */
+static bool has_older_node_file(const char *path)
+{
+	struct tally_buf text = tally_buf(NODE_FILE_MAX);
+	cJSON *json =
+	    tally_file_get(path, &text, NULL) ? NULL : json_parse(&text);
+	const uint64_t format = json_get_u64(json, "format");
+
+	cJSON_Delete(json);
+	tally_buf_fini(&text);
+	return format == NODE_FORMAT_OLD;
+}
+
+int peek_check_release(const char *data_dir, struct tally_errmsg *msg)
+{
+	char *node = tally_format("%s/node.json", data_dir);
+	char *store = tally_format("%s/state/data.mdb", data_dir);
+	const bool is_older =
+	    store_is_older(store) || has_older_node_file(node);
+
+	free(node);
+	free(store);
+	if (!is_older)
+		return 0;
+	return tally_fail(msg, TALLY_EVERSION,
+	    "%s was written by TallyFS 0.13.0 or earlier, and has not been changed; "
+	    "to migrate it, start that release again and run `tally backup create` and `tally backup download latest FILE`, "
+	    "then with this one `tally restore --from FILE --data-dir NEW-DIR`; see MIGRATION.md",
+	    data_dir);
+}
 
 int peek_store(
     const char *path, bool is_full, struct peek *out, struct tally_errmsg *msg)

@@ -14,6 +14,10 @@ struct peek {
 	char state_hash[STATE_HASH_HEX_LEN];
 };
 
+/* Fail with TALLY_EVERSION, and the commands that migrate it, if data_dir was
+ * written by a release before 0.14.0. Call this before changing any file. */
+int peek_check_release(
+    const char *data_dir, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Read the counters of the store file at path, as far as they are intact, and
  * if is_full verify every record. The errors are those of store_verify. */
 int peek_store(const char *path, bool is_full, struct peek *out,

@@ -10,10 +10,11 @@
 #include "repo/snapshot/manifest.h"
 #include "store/journal.h"
 
+#define REPO_RECENT_PREFIX "recent/" /* see catalog_announce */
+
 enum {
-	FRAME_VERSION = 1,
-	/* Of journal records with a JOURNAL_OVERWRITE. */
-	FRAME_VERSION_OVERWRITES = 2,
+	FRAME_VERSION = 2,
+	FRAME_VERSION_OLD = 1, /* is only read; see repo_open */
 	FRAME_HEAD_LEN = 64,
 	FRAME_RAW_MAX = 1 << 30,
 	REPO_NAME_SIZE = 160,
@@ -63,6 +64,7 @@ int repo_check_cancel(
 
 /* The unauthenticated head of a frame. */
 struct frame_head {
+	uint16_t version;
 	struct timeline_id timeline;
 	uint32_t raw_len;
 	uint32_t payload_len;
@@ -87,14 +89,6 @@ int frame_encode(struct repo *r, const struct timeline_id *t,
 int frame_decode(struct repo *r, const struct timeline_id *t,
     const char *context, struct tally_reader *in, struct tally_buf *raw,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Like frame_encode and frame_decode, for data that has later versions than
- * FRAME_VERSION. */
-int frame_encode_as(struct repo *r, const struct timeline_id *t,
-    uint16_t version, const char *context, struct tally_bytes raw,
-    struct tally_buf *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-int frame_decode_up_to(struct repo *r, const struct timeline_id *t,
-    uint16_t version_max, const char *context, struct tally_reader *in,
-    struct tally_buf *raw, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* --- objects of one frame */
 

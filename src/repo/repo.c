@@ -43,6 +43,41 @@ static bool is_cancelled(void *arg)
 	return job_is_cancelled(((struct repo *)arg)->opts.progress);
 }
 
+struct version_check {
+	struct repo *repo;
+	struct tally_errmsg *msg;
+};
+
+static int on_cluster_record(const char *name, uint64_t size, void *arg)
+{
+	const struct version_check *c = arg;
+	struct tally_buf raw = tally_buf(FRAME_HEAD_LEN);
+	struct frame_head head;
+	int err = object_read(
+	    c->repo->objects, name, 0, FRAME_HEAD_LEN, &raw, c->msg);
+
+	(void)size;
+	if (!err && !frame_peek(tally_buf_bytes(&raw), &head) &&
+	    head.version == FRAME_VERSION_OLD)
+		err = tally_fail(c->msg, TALLY_EVERSION,
+		    "%s is from TallyFS 0.13.0 or earlier, and is only read; "
+		    "move it aside, or configure another location for new backups; "
+		    "`tally restore --from %s --data-dir NEW-DIR` migrates it",
+		    c->repo->location, c->repo->location);
+	tally_buf_fini(&raw);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Each cluster that has used a location has a record of its latest manifests
+ * there, whose version can be read without a key. */
+static int check_version(void *repo, struct tally_errmsg *msg)
+{
+	struct version_check c = {repo, msg};
+
+	return object_list(c.repo->objects, REPO_RECENT_PREFIX, NULL,
+	    on_cluster_record, &c, msg);
+}
+
 struct repo *repo_adopt(struct object_store *objects, const char *location,
     const struct repo_opts *opts)
 {
@@ -52,6 +87,8 @@ struct repo *repo_adopt(struct object_store *objects, const char *location,
 		abort();
 	r->opts = *opts;
 	r->objects = objects;
+	if (objects)
+		object_store_guard(objects, check_version, r);
 	r->location = tally_strdup(location);
 	tally_buf_init(&r->stored, FRAME_RAW_MAX);
 	tally_buf_init(&r->packed, FRAME_RAW_MAX);
@@ -70,6 +107,8 @@ int repo_open(const char *location, const struct repo_opts *opts,
 	err = object_store_open(location, &r->opts.store, &r->objects, msg);
 	if (err)
 		repo_close(r);
+	else
+		object_store_guard(r->objects, check_version, r);
 	*out = err ? NULL : r;
 	return err;
 }
@@ -261,17 +300,15 @@ static uint16_t timeline_check(const uint8_t *head)
 	    head + AT_CLUSTER, AT_RAW_LEN - AT_CLUSTER);
 }
 
-static int peek(
-    struct tally_bytes in, uint16_t version_max, struct frame_head *out)
+int frame_peek(struct tally_bytes in, struct frame_head *out)
 {
-	uint16_t version;
-
 	if (in.len < FRAME_HEAD_LEN || memcmp(in.p, magic, sizeof(magic)) != 0)
 		return TALLY_ECORRUPT;
-	version = get_le16(in.p + AT_VERSION);
-	if (version < FRAME_VERSION || version > version_max)
-		return version == version_max + 1 ? TALLY_EVERSION
-						  : TALLY_ECORRUPT;
+	out->version = get_le16(in.p + AT_VERSION);
+	if (out->version == FRAME_VERSION + 1)
+		return TALLY_EVERSION;
+	if (out->version != FRAME_VERSION && out->version != FRAME_VERSION_OLD)
+		return TALLY_ECORRUPT;
 	if (get_le16(in.p + AT_CHECK) != timeline_check(in.p))
 		return TALLY_ECORRUPT;
 	memcpy(out->timeline.cluster, in.p + AT_CLUSTER, STORE_CLUSTER_ID_LEN);
@@ -283,11 +320,6 @@ static int peek(
 	return out->raw_len > FRAME_RAW_MAX || out->payload_len > out->raw_len
 		   ? TALLY_ECORRUPT
 		   : 0;
-}
-
-int frame_peek(struct tally_bytes in, struct frame_head *out)
-{
-	return peek(in, FRAME_VERSION, out);
 }
 
 static int no_memory(struct tally_errmsg *msg)
@@ -366,9 +398,9 @@ static void seal(const struct crypt_subkeys *keys, const struct associated *ad,
 	    frame + AT_NONCE, keys->seal);
 }
 
-static int wrap(struct repo *r, const struct timeline_id *t, uint16_t version,
-    const char *context, struct tally_bytes payload, size_t raw_len,
-    struct tally_buf *out, struct tally_errmsg *msg)
+int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
+    struct tally_bytes payload, size_t raw_len, struct tally_buf *out,
+    struct tally_errmsg *msg)
 {
 	const bool is_sealed = timeline_is_sealed(t);
 	const size_t len =
@@ -390,7 +422,7 @@ static int wrap(struct repo *r, const struct timeline_id *t, uint16_t version,
 	if (!payload.len)
 		payload.p = p;
 	memcpy(p, magic, sizeof(magic));
-	put_le16(p + AT_VERSION, version);
+	put_le16(p + AT_VERSION, FRAME_VERSION);
 	memcpy(p + AT_CLUSTER, t->cluster, sizeof(t->cluster));
 	memcpy(p + AT_KEY, t->key, sizeof(t->key));
 	put_le16(p + AT_CHECK, timeline_check(p));
@@ -407,29 +439,15 @@ static int wrap(struct repo *r, const struct timeline_id *t, uint16_t version,
 	return 0;
 }
 
-int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
-    struct tally_bytes payload, size_t raw_len, struct tally_buf *out,
-    struct tally_errmsg *msg)
-{
-	return wrap(r, t, FRAME_VERSION, context, payload, raw_len, out, msg);
-}
-
 int frame_encode(struct repo *r, const struct timeline_id *t,
     const char *context, struct tally_bytes raw, struct tally_buf *out,
     struct tally_errmsg *msg)
-{
-	return frame_encode_as(r, t, FRAME_VERSION, context, raw, out, msg);
-}
-
-int frame_encode_as(struct repo *r, const struct timeline_id *t,
-    uint16_t version, const char *context, struct tally_bytes raw,
-    struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct tally_bytes payload;
 	int err = frame_compress(r, raw, &payload, msg);
 
 	return err ? err
-		   : wrap(r, t, version, context, payload, raw.len, out, msg);
+		   : frame_wrap(r, t, context, payload, raw.len, out, msg);
 }
 
 /* Verify a whole frame. Returns 0, TALLY_ECORRUPT or TALLY_ENOMEM. */
@@ -485,16 +503,9 @@ int frame_decode(struct repo *r, const struct timeline_id *t,
     const char *context, struct tally_reader *in, struct tally_buf *raw,
     struct tally_errmsg *msg)
 {
-	return frame_decode_up_to(r, t, FRAME_VERSION, context, in, raw, msg);
-}
-
-int frame_decode_up_to(struct repo *r, const struct timeline_id *t,
-    uint16_t version_max, const char *context, struct tally_reader *in,
-    struct tally_buf *raw, struct tally_errmsg *msg)
-{
 	struct tally_bytes payload = {NULL, 0};
 	struct frame_head head;
-	int err = peek(tally_bytes(in->p, in->left), version_max, &head);
+	int err = frame_peek(tally_bytes(in->p, in->left), &head);
 
 	if (err == TALLY_EVERSION)
 		return tally_fail(

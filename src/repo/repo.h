@@ -96,7 +96,8 @@ struct repo {
 	size_t lock_count;
 };
 
-/* Open a directory or s3://BUCKET[/PREFIX], without any I/O on it. */
+/* Open a directory or s3://BUCKET[/PREFIX], without any I/O on it. If 0.13.0 or
+ * an earlier release has used it, every change fails with TALLY_EVERSION. */
 int repo_open(const char *location, const struct repo_opts *opts,
     struct repo **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Likewise for an open object store, of which the handle takes ownership. */

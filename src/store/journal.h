@@ -48,7 +48,6 @@ enum journal_kind {
 	/* Likewise, but the chunk replaces a shorter one. In a store, it may be
 	 * an append and data is empty. In the archive, it is one. */
 	JOURNAL_EXTEND = 5,
-	/* The following need CMD_VERSION_CHUNK_DIFFERENCES. */
 	/* Like JOURNAL_CHUNK, but the chunk replaces another. Only the archive
 	 * has their difference in data. */
 	JOURNAL_OVERWRITE = 6,

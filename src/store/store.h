@@ -26,7 +26,7 @@
 #include "wire/record/lineage.h"
 
 enum {
-	STORE_FORMAT = 9,
+	STORE_FORMAT = 10,
 	STORE_CHECKSUM_LEN = 8, /* precedes every value */
 	/* Of a value with at least STORE_LONG_LEN bytes, the first
 	 * STORE_HEAD_LEN can be verified without reading the others. */
@@ -72,7 +72,7 @@ struct store_state {
 	uint64_t idem_count;
 	uint64_t idem_bytes;
 	uint32_t next_tenant;
-	uint32_t log_format; /* set by CMD_FORMAT; see fsm_log_format */
+	uint32_t log_format; /* 0 before the first entry; see fsm_log_format */
 	uint8_t voters;      /* that there should be; 0 if not recorded */
 	struct state_hash hash;
 };
@@ -135,6 +135,9 @@ struct store_info {
  * (missing or empty), TALLY_EVERSION or a system error. */
 int store_verify(const char *path, bool is_full, struct store_info *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Report whether the file is a store of a format before STORE_FORMAT. */
+bool store_is_older(const char *path);
+
 enum store_fault {
 	STORE_FAULT_FILE,     /* a record, a page or the hash is invalid */
 	STORE_FAULT_ROLLBACK, /* the open file was overwritten by an older one
@@ -391,8 +394,8 @@ void store_load_set_ancestry(
 /* Omit the revision jump, so that the store is an exact copy of the state. */
 void store_load_keep_revision(struct store_load *l);
 /* Finish the load durably and free l. The store has a new cluster id, applied
- * index 0, and the counters of saved after a revision jump. *out_hash is the
- * state hash of the records as they were loaded. */
+ * index 0, no log format, and the counters of saved after a revision jump.
+ * *out_hash is the state hash of the records as they were loaded. */
 int store_load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash) TALLY_MUST_CHECK;
 void store_load_abort(struct store_load *l);

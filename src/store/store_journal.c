@@ -210,8 +210,6 @@ static struct tally_bytes deleted_at(const struct tally_buf *hashes, size_t i)
 static void add_chunks(
     struct store_txn *t, struct blob_list now, struct blob_list was)
 {
-	const bool has_differences =
-	    t->state.log_format >= CMD_VERSION_CHUNK_DIFFERENCES;
 	struct store_journal *j = &t->store->journal;
 
 	for (size_t i = 0; i < now.n; i++) {
@@ -220,8 +218,7 @@ static void add_chunks(
 		    .head = hash_at(was.hashes, was.n, i),
 		    .length = blob_chunk_len(now.size, i)};
 
-		if (has_differences &&
-		    tally_bytes_eq(e.key, deleted_at(&j->deleted, i))) {
+		if (tally_bytes_eq(e.key, deleted_at(&j->deleted, i))) {
 			/* The chunk has only moved, so a replay has it. */
 			e.kind = JOURNAL_RENAMED;
 			e.head = deleted_at(&j->deleted_before, i);
@@ -229,10 +226,8 @@ static void add_chunks(
 				continue;
 		} else if (i < was.n) {
 			e.prefix = blob_chunk_len(was.size, i);
-			if (e.prefix < e.length)
-				e.kind = JOURNAL_EXTEND;
-			else if (has_differences)
-				e.kind = JOURNAL_OVERWRITE;
+			e.kind = e.prefix < e.length ? JOURNAL_EXTEND
+						     : JOURNAL_OVERWRITE;
 		}
 		if (!tally_bytes_eq(e.key, e.head))
 			journal_encode_chunk(&j->effects, &e);

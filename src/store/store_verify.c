@@ -162,14 +162,18 @@ static int verify_fail(const struct store_file *f, const char *path, int err,
 		    path, f->info.state.log_format, cmd_version_max());
 	return tally_fail(msg, err,
 	    "cannot open the store %s: its format %" PRIu32
-	    " is %s than the supported format %d; %s",
+	    " is %s than the supported format %d; use the release that wrote it",
 	    path, f->format, f->format > STORE_FORMAT ? "newer" : "older",
-	    STORE_FORMAT,
-	    f->format > STORE_FORMAT
-		? "use the version that wrote it"
-		: "it is from 0.10.0 or earlier, and was not changed; run that "
-		  "version again, and upgrade to 0.12.0 first, as the "
-		  "OPERATIONS.md of 0.12.0 describes");
+	    STORE_FORMAT);
+}
+
+bool store_is_older(const char *path)
+{
+	struct store_file f;
+	const int err = store_file_open(&f, path, false);
+
+	page_reader_close(&f.reader);
+	return err == TALLY_EVERSION && f.format && f.format < STORE_FORMAT;
 }
 
 int store_verify(const char *path, bool is_full, struct store_info *out,

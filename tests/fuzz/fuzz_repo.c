@@ -269,7 +269,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	    .stat = memory_stat,
 	    .read = memory_read,
 	    .list = memory_list};
-	struct object_store store = {&backend};
+	struct object_store store = {.backend = &backend};
 	struct repo *r = repo_adopt(&store, "memory", &(struct repo_opts){0});
 	const struct tally_bytes in = tally_bytes(data, size);
 

@@ -104,14 +104,3 @@ for name in restored replayed; do
 	[ $name = replayed ] || tally blob get log | cmp - saved
 	stop_daemon
 done
-
-echo "a cluster that was restored from an old backup needs no upgrade"
-rm -r restored/data restored/api-keys
-expect_status 0 tally restore --from "$top_srcdir/tests/data/backup-0.12.0-plain.tar" -D restored/data
-start_daemon "$work/restored"
-cp saved expected
-tally set log - <expected
-grow 3
-verify
-has_split_chunk restored || fail "no chunk was split"
-stop_daemon

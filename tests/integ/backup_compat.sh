@@ -1,8 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Backup files of 0.12.0 restore with all of their contents, and those in an older
-# format are refused. Never regenerate the samples: their cluster was restored from
-# 0.10.0, so they have a log format that a new cluster does not write.
+# Backup files that an earlier release has left restore with all of their contents.
+# Never regenerate the samples. See also tests/upgrade/test_migration.py.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
@@ -97,43 +96,6 @@ test_an_encrypted_backup_restores() {
 	refuses_restore 'encrypted' --from "$samples/backup-0.12.0-encrypted.tar"
 	restore_and_check "$samples/backup-0.12.0-encrypted.tar" "$work/sealed" \
 		--passphrase-file "$work/passphrase"
-	stop_daemon
-}
-
-test_an_archive_in_the_old_layout_is_named_as_such() {
-	mkdir -p "$work/archive/clusters"
-	echo TLAR >"$work/archive/clusters/6429da546abdb294ce02025c2d0af6c1"
-	for command in 'archive list' 'archive verify' "restore -D $work/never" \
-		"restore -D $work/never --revision 1"; do
-		# shellcheck disable=SC2086
-		refused 1 'written by an earlier version' tally $command --from "$work/archive"
-	done
-}
-
-test_an_older_backup_is_refused_with_the_way_to_convert_it() {
-	advice='from before TallyFS 0.10.0; to convert it, .*tally backup create'
-	id=20261226T160235Z-000001
-	mkdir -p "$work/mixed/$id"
-	cp "$samples/backup-0.9.0.data" "$work/mixed/$id/data"
-	echo '{}' >"$work/mixed/$id/manifest.json"
-	for from in "$samples/backup-0.9.0.data" "$work/mixed/$id" "$work/mixed"; do
-		refuses_restore "$advice" --from "$from"
-		refused 1 "$advice" tally backup verify --from "$from"
-	done
-
-	# It is neither in the way of new backups, nor deleted by their retention.
-	avoid_midnight
-	TALLY_BACKUP_KEEP=1 TALLY_BACKUP_DIR=$work/mixed start_daemon "$work/local"
-	tally set a 1
-	tally backup new first
-	tally backup new second
-	tally backup new third
-	wait_for is_listed .label ,first,third
-	expect_equal "$(listed .state)" unreadable,complete,complete
-	refused 1 "$advice" tally restore --from "$id" --yes
-	refused 1 "$advice" tally restore --from "$samples/backup-0.9.0.data" --yes
-	tally backup delete "$id"
-	[ ! -e "$work/mixed/$id/data" ] || fail "a deleted backup remains"
 	stop_daemon
 }
 

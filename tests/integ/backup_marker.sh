@@ -68,7 +68,7 @@ test_only_the_marked_directory_is_used() {
 	tally backup verify second
 }
 
-# Release 0.12.0 left neither a marker nor a claim.
+# Both the marker and the record of the claim are lost.
 test_an_existing_location_is_adopted_once() {
 	prepare
 	stop_daemon

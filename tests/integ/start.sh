@@ -139,18 +139,14 @@ test_corruption() {
 	with_corrupt node.json 'node.json has no valid node_id' write_json 'x{'
 	with_corrupt node.json 'node.json is missing, but .*/raft holds a log' rm
 	[ ! -e "$work/damaged/data/node.json" ] || fail "it has a new id"
-	write_json "{\"format\":1,\"node_id\":\"$id\"}" \
+	write_json "{\"format\":2,\"node_id\":\"$id\"}" \
 		"$work/damaged/data/node.json"
 	start_daemon "$work/damaged"
 	prints here tally get still
 	stop_daemon
 	damage_status=3
 	with_corrupt node.json 'node.json was written by a newer tallyd' \
-		write_json '{"format":2,"node_id":"1"}'
-	with_corrupt state/data.mdb 'format 8 is older .* from 0.10.0 .* upgrade to 0.12.0 first' \
-		cp "$top_srcdir/tests/data/store-8.mdb"
-	cmp "$top_srcdir/tests/data/store-8.mdb" "$work/damaged/data/state/data.mdb"
-	diff -r -x data.mdb "$work/one/data" "$work/damaged/data"
+		write_json '{"format":3,"node_id":"1"}'
 	with_corrupt state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
 		newer_format
 	with_corrupt state/data.mdb 'the store .*data.mdb is corrupt: ' \

@@ -21,13 +21,17 @@ state_is() {
 	[ "$(on "$1" --json upgrade status | jq -r '"\(.state) \(.format)"')" = "$2 $3" ]
 }
 
-# Print the formats of the entries in the Raft logs, except for 11, in which
-# every log begins.
+says_unfinalized() {
+	on "$1" --json status |
+		jq -e 'any(.reasons[]; .kind == "unfinalized" and .severity == "notice")' >/dev/null
+}
+
+# Print the formats of the entries in the Raft logs.
 logged_formats() {
 	python3 -c '
 import glob, re, sys
 print(*sorted({version[0] for name in glob.glob(sys.argv[1] + "/n?/data/raft/*")
-               for version in re.findall(rb"TLE1(.)\0\0\0", open(name, "rb").read(), re.S)} - {11}))' "$work"
+               for version in re.findall(rb"TLE1(.)\0\0\0", open(name, "rb").read(), re.S)}))' "$work"
 }
 
 # Increment a counter until $work/stop exists. No request may fail.
@@ -59,6 +63,7 @@ restart_node 3
 for n in 1 3; do
 	wait_for state_is $n incomplete "$old"
 	refused 1 "does not support format $new" on $n upgrade finalize
+	wait_for says_unfinalized $n
 done
 
 echo "a complete upgrade does not raise the format, and can be rolled back"
@@ -78,9 +83,11 @@ refused 1 'is unreachable' on 1 upgrade finalize
 start_node 2
 wait_for state_is 1 ready "$old"
 on 1 upgrade status | grep -q "^format $old: .*tally upgrade finalize" || fail "no next step"
+says_unfinalized 1 || fail "the status does not mention the upgrade"
 expect_status 0 on 1 upgrade finalize
 for n in 1 2 3; do wait_for state_is $n finalized "$new"; done
 on 2 set after finalization
+! says_unfinalized 2 || fail "the status still mentions the upgrade"
 [ "$(logged_formats)" = "$old $new" ] || fail "the logs have formats $(logged_formats)"
 
 echo "the old release now refuses the data, leaves it intact, and cannot join"
@@ -116,3 +123,22 @@ kill_daemon
 start_daemon "$work/single"
 prints "the cluster already writes format $new" tally upgrade finalize
 expect_status 0 tally get key
+tally backup create
+stop_daemon
+refused 1 'later version' tally restore --from "$work/single/data/backups" -D "$work/never"
+
+echo "a new cluster has the newest format, even if its first start fails"
+port=$(free_ports 1)
+start_daemon "$work/occupant" --listen-public "127.0.0.1:$port"
+for n in 1 2 3 4 5; do
+	mkdir "$work/new$n"
+	expect_status 1 tallyd -D "$work/new$n/data" -s "$work/new$n/sock" \
+		--listen-public "127.0.0.1:$port"
+done
+stop_daemon
+for n in 1 2 3 4 5; do
+	start_daemon "$work/new$n"
+	tally set key value
+	prints "the cluster already writes format $new" tally upgrade finalize
+	stop_daemon
+done

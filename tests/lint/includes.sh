@@ -49,7 +49,7 @@ awk '
 		restrict("store/", "src/(store|fsm|repo|audit)/|src/offline/(peek[.][ch]|salvage[.]c)|daemon/")
 		restrict("fsm/", "src/(fsm/|(repo/([a-z]*/)?(changes|diff|filter|restore)|offline/salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|repo)/|daemon/")
-		restrict("offline/", "src/(offline|cli)/|daemon/(consensus|repair)/")
+		restrict("offline/", "src/(offline|cli)/|daemon/(consensus/|repair/|main[.]c)")
 		restrict("client/", "src/(client|libtally|mirror|cli)/|fs/")
 		restrict("libtally/", "src/libtally/")
 		restrict("cli/", "src/cli/")

@@ -40,7 +40,7 @@ change_ca() {
 	done
 }
 
-step "the installation of release 0.12.0"
+step "an installation by hand"
 for n in 1 2 3 4; do new_node $n; done
 run db1 "cd /etc/tally; $leaf -addext subjectAltName=DNS:db1,DNS:db2,DNS:db3; chown tally: *.pem"
 on db1 tee /etc/tally/tally.yaml <<END

@@ -246,7 +246,7 @@ struct repo *bucket_open(struct task *t, struct repo_opts opts)
 	    .list = on_list};
 	struct handle *h = tally_new(struct handle);
 
-	*h = (struct handle){.base = {&backend}, .task = t};
+	*h = (struct handle){.base = {.backend = &backend}, .task = t};
 	opts.clock = t ? &t->clock : NULL;
 	return repo_adopt(&h->base, "the bucket", &opts);
 }

@@ -113,7 +113,6 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_dir \
 	tests/unit/src/fsm/test_fsm_effect \
 	tests/unit/src/fsm/test_fsm_event \
-	tests/unit/src/fsm/test_fsm_frozen \
 	tests/unit/src/fsm/test_fsm_head \
 	tests/unit/src/fsm/test_fsm_rollout \
 	tests/unit/src/fsm/test_fsm_limits \

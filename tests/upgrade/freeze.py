@@ -19,6 +19,7 @@ import json
 import shutil
 import subprocess
 import time
+from pathlib import Path
 
 import frozen
 from tallytest import BUILD, run, tally, wait_for
@@ -99,10 +100,8 @@ def pack(sandbox, cluster, path):
         "--group=0", "n1/data", "n2/data", "n3/data", "expected", "repository", cwd=sandbox.dir)
 
 
-def test_freeze(sandbox):
-    version = tally("--version").out.split()[1]
-    path = frozen.FIXTURES / f"{version}.tar.xz"
-    assert not path.exists(), f"{path} exists; raise the version in configure.ac to add another"
+def freeze(sandbox, path):
+    """Write `path`.tar.xz and `path`.json."""
     cluster = frozen.make_cluster(sandbox, env={
         "LD_PRELOAD": BUILD / "tests/fault/inject.so",
         "INJECT_FILE": sandbox.write("clock", f"clock {-AGE_S}")}).keep_leader()
@@ -144,5 +143,12 @@ def test_freeze(sandbox):
     for node in cluster:
         node.kill()
     holder.stdin.close()
-    pack(sandbox, cluster, path)
-    (frozen.FIXTURES / f"{version}.json").write_text(json.dumps(expected, indent=1) + "\n")
+    pack(sandbox, cluster, Path(f"{path}.tar.xz"))
+    Path(f"{path}.json").write_text(json.dumps(expected, indent=1) + "\n")
+
+
+def test_freeze(sandbox):
+    version = tally("--version").out.split()[1]
+    assert not list(frozen.FIXTURES.glob(f"{version}.*")), \
+        f"{version} is frozen; raise the version in configure.ac to add another fixture"
+    freeze(sandbox, frozen.FIXTURES / version)

@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What freeze.py and test_frozen.py share: the cluster's settings, and how its state is read.
+"""What the users of frozen fixtures share: the cluster's settings, and how its state is read.
 
-Only members that existed in 0.11.0 are read, so the responses may gain others."""
+Only members that existed in 0.13.0 are read, so the responses may gain others."""
 import hashlib
+import itertools
 import json
 from base64 import b64decode
 
-from tallytest import SOURCE, Cluster
+from tallytest import BUILD, SOURCE, Cluster, Node, run, tally
 
 FIXTURES = SOURCE / "tests/data/frozen"
+NEXT_RELEASE = BUILD / "tests/integ/next"  # has a tallyd that supports one more log format
 # These protect nothing but the fixtures.
 SECRET = "test-only-cluster-secret-of-the-frozen-fixtures"
 BACKUP_KEY = "test-only-backup-key-of-the-frozen-fixtures"
@@ -17,6 +19,40 @@ SPACES = "/keys/", "/blobs/"
 CHANGE = "revision", "time", "op", "author", "space", "path", "kind"
 API_KEY = "id", "key_name", "tenant", "prefix", "role", "state", "created"
 LIMITS = "bytes_on_disk", "entries", "events_emitted", "rate_per_second_data_limit"
+numbers = itertools.count(1)
+
+
+def unpack(sandbox, path):
+    """Unpack the fixture `path`.tar.xz in the sandbox, and return its expected state."""
+    run("tar", "-xJf", f"{path}.tar.xz", "--no-same-owner", cwd=sandbox.dir)
+    with open(f"{path}.json") as expected:
+        return json.load(expected)
+
+
+def source(sandbox):
+    """Return the options that select the encrypted repository."""
+    return ("--from", sandbox.dir / "repository",
+            "--encryption-key-file", sandbox.write("test-only.key", BACKUP_KEY))
+
+
+def restore(sandbox, *arguments, **settings):
+    """Return a running node with the state that the arguments of `tally restore` select."""
+    node = Node(sandbox, f"restored{next(numbers)}", socket_only=True, **settings)
+    tally("restore", *arguments, "--data-dir", node.data)
+    return node.start()
+
+
+def check_repository(sandbox, expected):
+    """Both backups restore, and so do the end of the archive and earlier revisions."""
+    options = source(sandbox)
+    for label, want in expected["backups"].items():
+        tally("backup", "verify", label, *options)
+        assert digest(contents(restore(sandbox, f"backup:{label}", *options))) == want, label
+    tally("backup", "verify", "--archive", *options)
+    assert contents(restore(sandbox, *options)) == expected["contents"]
+    for revision in expected["restorable"]:
+        found = entries(restore(sandbox, revision, *options), "default")
+        assert digest(found) == expected["past"][revision], f"at revision {revision}"
 
 
 def make_cluster(sandbox, **settings):

@@ -1,10 +1,10 @@
-dist_check_SCRIPTS += %D%/test_frozen.py
-# This builds the previous release, and runs only in `contrib/check upgrade`.
-upgrade_tests = %D%/test_rolling.py
+dist_check_SCRIPTS += %D%/test_frozen.py %D%/test_migration.py
+# These run only in `contrib/check upgrade`. The first builds the previous release.
+upgrade_tests = %D%/test_previous.py %D%/test_rolling.py
 EXTRA_DIST += $(upgrade_tests) %D%/build-commit %D%/freeze.py %D%/frozen.py \
 	%D%/library_client.py %D%/previous-release
 if HAVE_CHECK
-check_tools += %D%/append_workload
+check_tools += %D%/append_workload %D%/replay_fixture
 endif
 
 # Add the fixture of this version to tests/data/frozen.

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A cluster goes from the release in `previous-release` to this build and back, node by node.
+"""A cluster goes from this build to the artificial next release and back, node by node.
 
 The commands, libraries, mounts and mirrors of both releases work and hold locks throughout. None
 of their requests may fail, and each must take effect exactly once. At the end, a backup and a
@@ -13,12 +13,11 @@ from subprocess import PIPE
 
 import pytest
 
+import frozen
 from tallytest import BUILD, DEADLINE_S, SOURCE, Cluster, Node, run, wait_for
 from tallytest.mount import NO_FUSE, Mount
 
 HERE = Path(__file__).parent
-PREVIOUS = (HERE / "previous-release").read_text().split()[-1]
-SKIPPED = 77
 
 
 class Release:
@@ -202,12 +201,14 @@ class Rollouts(Load):
         assert node.tally("get", f"{self.name}/number").out == str(self.done)
 
 
-@pytest.fixture
-def previous():
-    built = run(HERE / "build-commit", PREVIOUS, status=(0, SKIPPED))
-    if built.status or NO_FUSE:
-        pytest.skip(NO_FUSE or built.out.strip())
-    return Release("old", built.out.strip(), Path(built.out.strip()) / "python")
+def next_release(sandbox, current):
+    """Return `current` with a tallyd that supports one more log format."""
+    directory = sandbox.dir / "next"
+    directory.mkdir()
+    (directory / "tallyd").symlink_to(frozen.NEXT_RELEASE / "tallyd")
+    for name in "tally", "tallyfs", "libtally.so.0.0.0":
+        (directory / name).symlink_to(current.dir / name)
+    return Release("new", directory, current.python)
 
 
 class Upgrade:
@@ -345,8 +346,10 @@ class Upgrade:
         assert len({node.tally("history", "--all").out for node in self.cluster}) == 1
 
 
-def test_forward_back_and_forward_again_under_load(sandbox, previous):
-    old, new = previous, Release("new", BUILD, SOURCE / "contrib/python")
+@pytest.mark.skipif(bool(NO_FUSE), reason=NO_FUSE)
+def test_forward_back_and_forward_again_under_load(sandbox):
+    old = Release("old", BUILD, SOURCE / "contrib/python")
+    new = next_release(sandbox, old)
     upgrade = Upgrade(sandbox, old, new)
     n1, n2, n3 = upgrade.cluster
     n1.tally("backup", "create", "before-upgrade")
@@ -377,17 +380,3 @@ def test_forward_back_and_forward_again_under_load(sandbox, previous):
     upgrade.verify()
     upgrade.restore_points(new, upgrade.points)
     upgrade.restore_points(old, before_finalizing)
-
-
-def test_every_setting_of_the_previous_release_is_accepted(sandbox, previous):
-    check = "--check-config", "-D", sandbox.dir / "data", "-s", sandbox.dir / "sock"
-    settings = run(previous.dir / "tallyd", *check).out
-    assert "max_conns" in settings
-    run(BUILD / "tallyd", *check, "-c", sandbox.write("all.yaml", settings))
-
-
-def test_packaged_configuration_is_unchanged(previous):
-    """Even a new comment makes dpkg offer to replace a node's settings, or fail without a
-    terminal."""
-    run("git", "-C", SOURCE, "diff", "--exit-code", PREVIOUS, "--", "contrib/tally.yaml",
-        "contrib/systemd/tallyd.env", "contrib/logrotate/tallyd")

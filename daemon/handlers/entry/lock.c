@@ -167,11 +167,6 @@ int handle_lock_revoke(struct request *r, const struct lock_revoke_args *a)
 	struct cmd cmd = {
 	    .type = CMD_LOCK_REVOKE, .lock.session.id = a->session};
 
-	if (apply_log_format(r->host->parts.apply) < CMD_VERSION_LOCK_LOSS)
-		return request_fail(r, TALLY_ENOTSUP,
-		    "releasing another client's lock needs log format %d; "
-		    "upgrade every node, and run `tally upgrade finalize`",
-		    CMD_VERSION_LOCK_LOSS);
 	return propose_on_target(r, &cmd, on_revoked);
 }
 

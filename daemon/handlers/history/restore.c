@@ -148,7 +148,7 @@ int handle_restore(struct request *r, const struct restore_args *a)
 
 	undo_init(u, r, CMD_RESTORE);
 	u->cmd.caller.flags = 0;
-	u->cmd.fence = propose_admin_fence(r);
+	u->cmd.fence = r->headers.fence;
 	u->cmd.undo.policy = a->skip_conflicts ? UNDO_SKIP : UNDO_REFUSE;
 	u->is_dry_run = a->dry_run;
 	u->saved_name = a->has_saved ? a->saved : NULL;

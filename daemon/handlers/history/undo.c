@@ -289,7 +289,7 @@ static int check_all_tenants(struct request *r)
 		    "only an administrator of the cluster may revert in all "
 		    "tenants");
 	if (r->headers.tenant.p || r->headers.fence.session ||
-	    propose_fence(r).job)
+	    r->headers.fence.job)
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"all_tenants\" conflicts with the selection of "
 		    "a tenant, and with a fence");
@@ -321,7 +321,7 @@ int handle_revert(struct request *r, const struct revert_args *a)
 	u->since = a->has_since ? a->since : NULL;
 	u->until = a->has_until ? a->until : NULL;
 	u->cmd.undo.key_revision = r->client.key_revision;
-	u->cmd.fence = propose_fence(r);
+	u->cmd.fence = r->headers.fence;
 	u->cmd.undo.author = tally_bytes_str(a->has_author ? a->author : "");
 	if (a->force)
 		u->cmd.undo.policy = UNDO_FORCE;

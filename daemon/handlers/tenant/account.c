@@ -179,7 +179,7 @@ static int clear_batch(struct request *r)
 	struct cmd cmd = {.type = CMD_CLEAR,
 	    .space = TALLY_SPACE_AUTH,
 	    .tenant = c->tenant,
-	    .fence = propose_admin_fence(r),
+	    .fence = r->headers.fence,
 	    .clear.max_entries = CLEAR_BATCH};
 
 	return propose(r, &cmd, on_cleared);

@@ -156,7 +156,6 @@ static int check_rights(struct request *r, const struct apikey_record *k)
 	const char *name = k->backs_up ? "backups" : "owner";
 	const bool is_confined =
 	    k->prefix.len || !tally_tenant_is_default(k->tenant);
-	int err;
 
 	if (k->role == APIKEY_ADMIN)
 		return request_fail(r, TALLY_EINVAL,
@@ -173,14 +172,6 @@ static int check_rights(struct request *r, const struct apikey_record *k)
 		    "an API key that can both write and take backups could "
 		    "infer other users' data from their sizes, despite its "
 		    "\"owner\"; create a separate, read-only key for backups");
-	err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
-	if (err)
-		return err;
-	if (apply_log_format(r->host->parts.apply) < CMD_VERSION_KEY_RIGHTS)
-		return request_fail(r, TALLY_ENOTSUP,
-		    "an API key with \"%s\" needs log format %d; upgrade every "
-		    "node, and run `tally upgrade finalize`",
-		    name, CMD_VERSION_KEY_RIGHTS);
 	return 0;
 }
 

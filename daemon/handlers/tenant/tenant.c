@@ -342,6 +342,6 @@ int handle_tenant_delete(struct request *r, const struct tenant_delete_args *a)
 	if (err || (err = measure(d, tenant.id)))
 		return err;
 	cmd = delete_command(&d->tenant);
-	cmd.fence = propose_admin_fence(r);
+	cmd.fence = r->headers.fence;
 	return a->yes ? propose(r, &cmd, on_marked) : reply_deletion(d, true);
 }

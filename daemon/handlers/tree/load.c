@@ -449,7 +449,7 @@ static int preview_tree(struct request *r)
 	undo_init(u, r, CMD_TREE_COMMIT);
 	u->is_dry_run = true;
 	u->cmd.space = (uint8_t)r->space;
-	u->cmd.fence = propose_fence(r);
+	u->cmd.fence = r->headers.fence;
 	u->cmd.key = l->cmd.key;
 	u->cmd.uid = l->cmd.uid;
 	u->cmd.gid = l->cmd.gid;

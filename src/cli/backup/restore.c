@@ -121,7 +121,7 @@ static int open_from_daemon(struct restore *r, const char *name)
 	(void)snprintf(object, sizeof(object), "%.*s/data", BACKUP_ID_LEN,
 	    cli_field(cli_json(c), "id"));
 	(void)tally_fail(&warning, 0, "%s", cli_field(cli_json(c), "warning"));
-	r->daemon = (struct daemon_store){{&backend}, c};
+	r->daemon = (struct daemon_store){{.backend = &backend}, c};
 	err = repo_file_point(
 	    &r->daemon.base, object, &r->repo.opts, &r->point, &r->msg);
 	if (!err && *warning.text)

@@ -36,8 +36,11 @@ bool dir_has(const struct cli_dir *d, const char *name)
 int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 {
 	struct tally_dir top;
-	int err = tally_dir_open(NULL, d->path, &top, msg);
+	int err = peek_check_release(d->path, msg);
 
+	if (err)
+		return err;
+	err = tally_dir_open(NULL, d->path, &top, msg);
 	if (!err)
 		err = tally_file_open(&top, "LOCK", O_RDWR, &d->lock_fd, msg);
 	tally_dir_close(&top);

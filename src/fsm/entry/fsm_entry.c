@@ -453,8 +453,6 @@ static int record_del(struct fsm_ctx *c, struct history_change change,
 		err = fsm_history_add(c, &change);
 	if (!err)
 		err = fsm_index_name(c, key, &cur->e, false);
-	if (!err)
-		err = fsm_lock_drop_name(c, change.path, cur->e.ino);
 	return err ? err : expiry_index(c, key, was_ms, false);
 }
 

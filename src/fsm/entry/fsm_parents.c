@@ -19,13 +19,10 @@ struct parents {
 	uint64_t bytes; /* what they would add to the tenant's usage */
 };
 
-bool fsm_owns_parent(struct store_txn *t, const struct cmd_caller *caller,
-    struct tally_bytes dir)
+bool fsm_owns_parent(const struct cmd_caller *caller, struct tally_bytes dir)
 {
 	if (!(caller->flags & CMD_CALLER_OWNS_PARENTS))
 		return false;
-	if (fsm_log_format(store_state(t)) < CMD_VERSION_SHARED_PARENTS)
-		return true;
 	/* Unless "DIR/" is within the prefix, other API keys share it. */
 	return dir.len + 1 >= caller->prefix.len;
 }
@@ -45,7 +42,7 @@ static int parents_find(
 		err = query_stat(c->txn, &s, path, &out->base);
 		if (err != TALLY_ENOTFOUND)
 			return err;
-		if (!fsm_owns_parent(c->txn, &c->caller, path))
+		if (!fsm_owns_parent(&c->caller, path))
 			continue;
 		out->count++;
 		out->bytes += path.len;
@@ -84,8 +81,7 @@ static int parents_store(struct fsm_ctx *c, const struct cmd *op,
 		struct cmd_result unused;
 		struct entry e;
 
-		if (path.p[len] != '/' ||
-		    !fsm_owns_parent(c->txn, &c->caller, dir))
+		if (path.p[len] != '/' || !fsm_owns_parent(&c->caller, dir))
 			continue;
 		fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
 		e.mode = FSM_IMPLICIT_MODE;

@@ -13,7 +13,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <xxhash.h>
 
 #include "base/mem.h"
 #include "fsm/query.h"
@@ -527,8 +526,6 @@ static int lock_check_grant(struct fsm_ctx *c, const struct cmd_fence *fence)
 /* These administrative commands do not run in the tenant of their client. */
 static bool fence_may_be_of_any_tenant(struct fsm_ctx *c)
 {
-	if (fsm_log_format(store_state(c->txn)) < CMD_VERSION_ADMIN_FENCES)
-		return false;
 	if (c->command == CMD_RESTORE || c->command == CMD_RESTORE_COMMIT)
 		return true;
 	if (c->command == CMD_LIMITS || c->command == CMD_TENANT_CREATE)
@@ -560,74 +557,15 @@ int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
 	return err;
 }
 
-/* --- log format 12, in which a lock by name ends with its name */
-
-static bool lock_loss_is_enabled(struct fsm_ctx *c)
-{
-	return fsm_log_format(store_state(c->txn)) >= CMD_VERSION_LOCK_LOSS;
-}
-
-/* The hash only has to tell the hard links of one file apart. It is never 0. */
-static uint64_t lock_name_hash(struct tally_bytes path)
-{
-	return XXH3_64bits(path.p, path.len) | 1;
-}
-
-/* A session that is left with nothing ends, so that its client notices even if
- * it only renews or waits. */
-static int lock_drop_named(
-    struct fsm_ctx *c, struct fsm_locks *l, uint64_t name_hash)
-{
-	uint64_t *sessions = tally_alloc(l->n * sizeof(*sessions));
-	uint32_t dropped = 0, kept = 0;
-	int err = 0;
-
-	for (uint32_t i = 0; i < l->n; i++) {
-		if (l->v[i].name_hash == name_hash)
-			sessions[dropped++] = l->v[i].session;
-		else
-			l->v[kept++] = l->v[i];
-	}
-	l->n = kept;
-	if (dropped) {
-		err = lock_serve(c, l);
-		if (!err)
-			err = lock_save(c, l);
-	}
-	for (uint32_t i = 0; !err && i < dropped; i++)
-		err = fsm_session_end_if_empty(c, sessions[i]);
-	free(sessions);
-	return err;
-}
-
-int fsm_lock_drop_name(struct fsm_ctx *c, struct tally_bytes path, uint64_t ino)
-{
-	const struct tally_buf record = c->fsm->record;
-	struct fsm_locks *l;
-	int err = lock_load(c, LOCK_FLOCK, ino, &l);
-
-	if (err || !l->n)
-		return err;
-	c->fsm->record = tally_buf(SIZE_MAX);
-	err = lock_drop_named(c, l, lock_name_hash(path));
-	tally_buf_fini(&c->fsm->record);
-	c->fsm->record = record;
-	return err;
-}
-
 /* --- operations */
 
-/* The lock of an open file requires that file to exist, and follows it. */
-static bool lock_is_by_name(const struct cmd *op)
+/* Only keys/ has locks by name. The lock of an open file requires that file to
+ * exist, and follows it. */
+static bool lock_is_by_name(const struct fsm_ctx *c, const struct cmd *op)
 {
-	return op->key.len && !(op->flags & CMD_F_MUST_EXIST) &&
-	       !op->lock.is_posix;
-}
-
-static bool lock_is_paired(struct fsm_ctx *c, const struct cmd *op)
-{
-	return fsm_log_format(store_state(c->txn)) >= CMD_VERSION_NAME_LOCKS &&
-	       c->space == TALLY_SPACE_KEYS && lock_is_by_name(op);
+	if (c->space != TALLY_SPACE_KEYS || op->lock.is_posix)
+		return false;
+	return op->key.len && !(op->flags & CMD_F_MUST_EXIST);
 }
 
 static int lock_load_name(
@@ -801,8 +739,6 @@ static int lock_acquire_file(struct fsm_ctx *c, const struct cmd *op,
 
 	if (err)
 		return err;
-	if (lock_is_by_name(op) && lock_loss_is_enabled(c))
-		e.name_hash = lock_name_hash(op->key);
 	known = op->lock.session.id ? lock_find_existing(l, &e) : NULL;
 	if (known) {
 		lock_set_result(r, known, op->lock.session.id, ino);
@@ -941,9 +877,6 @@ static int lock_acquire_name(struct fsm_ctx *c, const struct cmd *op,
 	err = lock_load_named_file(c, op, name, &e, &file);
 	if (err)
 		return err;
-	/* It repeats a request of an earlier log format. */
-	if (!own && lock_find_existing(file, &e))
-		return lock_acquire_file(c, op, held, r);
 	if (!own || !own->fence || own->type != e.type ||
 	    own->partner != file->ino)
 		return lock_request_pair(c, op, held, &e, r);
@@ -964,7 +897,7 @@ static int lock_acquire(
 		return err;
 	if (s.s.is_revoked)
 		return TALLY_ESESSION;
-	if (lock_is_paired(c, op))
+	if (lock_is_by_name(c, op))
 		return lock_acquire_name(c, op, s.s.held, r);
 	return lock_acquire_file(c, op, s.s.held, r);
 }
@@ -1035,7 +968,7 @@ static int lock_release(struct fsm_ctx *c, const struct cmd *op)
 	if (err)
 		return err;
 	err =
-	    lock_is_paired(c, op) ? lock_release_name(c, op) : TALLY_ENOTFOUND;
+	    lock_is_by_name(c, op) ? lock_release_name(c, op) : TALLY_ENOTFOUND;
 	return err == TALLY_ENOTFOUND ? lock_release_file(c, op) : err;
 }
 
@@ -1062,7 +995,7 @@ static int lock_check_holder(struct fsm_ctx *c, const struct cmd *op)
 	struct cmd_fence grant = {.session = op->lock.session.id};
 	int err;
 
-	if (lock_is_paired(c, op)) {
+	if (lock_is_by_name(c, op)) {
 		grant.ino = lock_name_id(c->tenant.id, op->key);
 		err = lock_check_grant(c, &grant);
 		if (err != TALLY_ESESSION)
@@ -1075,10 +1008,7 @@ static int lock_check_holder(struct fsm_ctx *c, const struct cmd *op)
 int fsm_op_lock_revoke(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	int err;
+	const int err = lock_check_holder(c, op);
 
-	if (!lock_loss_is_enabled(c))
-		return TALLY_ENOTSUP;
-	err = lock_check_holder(c, op);
 	return err ? err : fsm_session_revoke(c, op->lock.session.id, r);
 }

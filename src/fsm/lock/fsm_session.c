@@ -210,16 +210,6 @@ static int session_end(
 	return err ? err : fsm_lock_count(c, -1, 0, 0);
 }
 
-int fsm_session_end_if_empty(struct fsm_ctx *c, uint64_t id)
-{
-	struct lock_session s;
-	const int err = query_session(c->txn, id, &s);
-
-	if (err)
-		return err == TALLY_ESESSION ? 0 : err;
-	return s.held ? 0 : session_end(c, id, s.tenant, 0);
-}
-
 int fsm_session_revoke(struct fsm_ctx *c, uint64_t id, struct cmd_result *r)
 {
 	struct fsm_session s;

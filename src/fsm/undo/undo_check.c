@@ -459,8 +459,7 @@ static int check_rights(
 	if (!(flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
 			  CMD_CALLER_CHECK_MODES)))
 		return 0;
-	if (flags & CMD_CALLER_CHECK_MODES && becomes_implicit(i) &&
-	    fsm_log_format(store_state(p->txn)) >= CMD_VERSION_KEY_RIGHTS)
+	if (flags & CMD_CALLER_CHECK_MODES && becomes_implicit(i))
 		return TALLY_EPERM;
 	if (added)
 		err = is_carried(p, added, &is_free);

@@ -286,7 +286,7 @@ int undo_tree_target(
 		if (raw.len && tally_bytes_eq(key, i->key))
 			return entry_decode(raw, out);
 	if (p->op.type != CMD_TREE_COMMIT ||
-	    !fsm_owns_parent(p->txn, &p->op.caller, path))
+	    !fsm_owns_parent(&p->op.caller, path))
 		return TALLY_ENOTFOUND;
 	err = query_stat(p->txn, &s, path, &a);
 	if (err != TALLY_ENOTFOUND)

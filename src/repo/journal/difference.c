@@ -28,7 +28,6 @@ struct mention {
 
 struct differ {
 	const struct repo_origin *origin;
-	bool is_append_only;
 	/* Arrays of struct mention, sorted by hash and then by position. */
 	struct tally_buf introduced, renamed;
 	uint8_t *chunk, *predecessor; /* BLOB_CHUNK bytes, once needed */
@@ -164,8 +163,7 @@ static bool make_difference(struct differ *d, struct journal_effect *e)
 		return false;
 	if (make_extension(e, chunk))
 		return true;
-	if (d->is_append_only ||
-	    !read_chunk(d, predecessor, &d->predecessor, &old))
+	if (!read_chunk(d, predecessor, &d->predecessor, &old))
 		return false;
 	/* An object can be shared with bases and backups, so it is preferred
 	 * unless half of the overlap is unchanged. */
@@ -196,14 +194,13 @@ bool differ_is_full(const struct differ *d)
 	       d->read_bytes >= FULL_READ_BYTES;
 }
 
-int differ_new(const struct repo_origin *origin, uint32_t log_format,
-    struct tally_bytes records, struct differ **out)
+int differ_new(const struct repo_origin *origin, struct tally_bytes records,
+    struct differ **out)
 {
 	struct differ *d = tally_new(struct differ);
 	int err;
 
 	*d = (struct differ){.origin = origin,
-	    .is_append_only = log_format < CMD_VERSION_CHUNK_DIFFERENCES,
 	    .introduced = tally_buf(SIZE_MAX),
 	    .renamed = tally_buf(SIZE_MAX),
 	    .extents = tally_buf(BLOB_CHUNK)};

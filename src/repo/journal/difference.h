@@ -19,10 +19,10 @@ struct differ;
 
 /* Prepare for the effects in records, which are consecutive revisions of the
  * local journal, or a part of one. They and origin must outlive *out, which the
- * caller frees. log_format is the store's. Fails with TALLY_ECORRUPT or
+ * caller frees. Fails with TALLY_ECORRUPT or
  * TALLY_ENOMEM. */
-int differ_new(const struct repo_origin *origin, uint32_t log_format,
-    struct tally_bytes records, struct differ **out) TALLY_MUST_CHECK;
+int differ_new(const struct repo_origin *origin, struct tally_bytes records,
+    struct differ **out) TALLY_MUST_CHECK;
 /* d may be NULL. */
 void differ_free(struct differ *d);
 

@@ -125,8 +125,8 @@ static int read_frames(struct repo *r, const struct timeline_id *t,
 		err = tally_fail(msg, TALLY_ENOTFOUND, "%s has been replaced",
 		    segment_name(t, s.level, s.first).s);
 	for (uint32_t i = 0; !err && !*out_stop && i < s.frames; i++) {
-		err = frame_decode_up_to(r, t, FRAME_VERSION_OVERWRITES,
-		    frame_context(t, &s, i).s, &in, &raw, msg);
+		err = frame_decode(
+		    r, t, frame_context(t, &s, i).s, &in, &raw, msg);
 		if (!err)
 			*out_stop =
 			    fn(tally_buf_bytes(&raw), i + 1 == s.frames, arg);
@@ -156,28 +156,13 @@ int segment_read(struct repo *r, const struct timeline_id *t,
 
 /* --- writing */
 
-/* Return the oldest version that has all effects of these records. The header
- * is not affected, so an older release still knows which chunks are pinned. */
-static uint16_t version_of(struct tally_bytes records)
-{
-	struct tally_reader in = tally_reader(records.p, records.len);
-	struct journal_revision r;
-	struct journal_effect e;
-
-	while (in.left && !journal_next_revision(&in, &r))
-		while (r.effects.left && !journal_next_effect(&r.effects, &e))
-			if (e.kind == JOURNAL_OVERWRITE)
-				return FRAME_VERSION_OVERWRITES;
-	return FRAME_VERSION;
-}
-
 int segment_add_frame(struct repo *r, const struct timeline_id *t,
     struct segment *s, struct tally_bytes raw, struct tally_buf *body,
     struct tally_errmsg *msg)
 {
 	s->raw_bytes += raw.len;
-	return frame_encode_as(r, t, version_of(raw),
-	    frame_context(t, s, s->frames++).s, raw, body, msg);
+	return frame_encode(
+	    r, t, frame_context(t, s, s->frames++).s, raw, body, msg);
 }
 
 int segment_create(struct repo *r, const struct timeline_id *t,

@@ -36,7 +36,6 @@ struct building {
 	struct tally_buf raw; /* the next frame */
 	struct tally_buf body;
 	struct tally_buf hashes; /* of the chunks that it introduces */
-	uint32_t log_format;
 	struct tally_errmsg *msg;
 };
 
@@ -187,8 +186,7 @@ static int flush(struct building *b)
 	int err = b->raw.err;
 
 	if (!err)
-		err = differ_new(
-		    b->origin, b->log_format, tally_buf_bytes(&b->raw), &d);
+		err = differ_new(b->origin, tally_buf_bytes(&b->raw), &d);
 	while (!err && in.left && !differ_is_full(d)) {
 		struct journal_revision r;
 
@@ -358,7 +356,6 @@ int segment_append(struct repo *r, const struct timeline_id *t,
 	if (!err) {
 		*out_next =
 		    MAX(store_state(b.window.txn)->revision, s->first) + 1;
-		b.log_format = store_state(b.window.txn)->log_format;
 		err = fill(&b, out_next);
 	}
 	window_close(&b.window);

@@ -354,7 +354,6 @@ static int read_journal(struct replay *p)
 	st->clock_ns = base->clock_ns;
 	st->next_ino = base->next_ino;
 	st->next_tenant = base->next_tenant;
-	st->log_format = base->log_format;
 	st->voters = base->voters;
 	if (base->revision > p->choice.revision_max)
 		return on_revision(

@@ -92,21 +92,6 @@ int repo_file_point(struct object_store *store, const char *name,
 	return open_file(store, name, opts, &m, out, msg);
 }
 
-/* A backup from before 0.10.0 unpacks like the archive of something else. Only
- * the end of the original file identifies it. */
-static int explain_refusal(const char *path, int err, struct tally_errmsg *msg)
-{
-	struct object_store *objects = NULL;
-	struct tally_errmsg why;
-	struct stat st;
-
-	if (stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
-	    tar_store_open(NULL, path, &objects, &why) == TALLY_EVERSION)
-		err = tally_fail(msg, TALLY_EVERSION, "%s", why.text);
-	object_store_close(objects);
-	return err;
-}
-
 int repo_wrapped_point(const char *path, const struct repo_opts *opts,
     const struct repo_scratch *scratch, struct manifest *out_manifest,
     struct recovery_point **out, struct tally_errmsg *msg)
@@ -125,8 +110,6 @@ int repo_wrapped_point(const char *path, const struct repo_opts *opts,
 	if (fd < 0)
 		return tally_fail_errno(msg, "open", name);
 	err = repo_unpack(&fd, name, scratch, opts->progress, msg);
-	if (err)
-		err = explain_refusal(is_stdin ? "/dev/stdin" : path, err, msg);
 	len = (size_t)snprintf(bare, sizeof(bare), "/proc/self/fd/%d", fd);
 	/* A file that was not copied is opened by its name, for later messages.
 	 */
@@ -232,28 +215,6 @@ static int search_parents(char *path, const struct repo_opts *opts,
 	return TALLY_ENOTFOUND;
 }
 
-static int on_old_timeline(const char *name, uint64_t size, void *arg)
-{
-	(void)name;
-	(void)size;
-	(void)arg;
-	return TALLY_EVERSION;
-}
-
-/* An archive from before 0.10.0 must not look like an empty location. */
-static int refuse_old_archive(struct repo *r, struct tally_errmsg *msg)
-{
-	int err = object_list(
-	    r->objects, "clusters/", NULL, on_old_timeline, NULL, msg);
-
-	if (err != TALLY_EVERSION)
-		return err;
-	return tally_fail(msg, err,
-	    "%s holds an archive that was written by an earlier version; only "
-	    "the tally command of that version can restore it",
-	    r->location);
-}
-
 int repo_source_open(const char *from, const struct repo_opts *opts,
     struct repo_source *out, struct tally_errmsg *msg)
 {
@@ -267,8 +228,6 @@ int repo_source_open(const char *from, const struct repo_opts *opts,
 	err = open_site(from, opts, &out->site, msg);
 	if (!err && !out->site.catalog.count && is_data_dir)
 		err = open_site(path, opts, &out->site, msg);
-	if (!err && !out->site.catalog.count)
-		err = refuse_old_archive(out->site.repo, msg);
 	if (!err && !out->site.catalog.count && !is_data_dir &&
 	    (err = search_parents(path, opts, out, msg)) == TALLY_ENOTFOUND) {
 		*out->name = '\0';

@@ -25,7 +25,6 @@
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
 #include "repo/snapshot/snapshot.h"
-#include "wire/replication/cmd.h"
 
 enum {
 	PASS_MS = 60000, /* between passes, unless the limits are tighter */
@@ -471,8 +470,7 @@ static int write_base(struct retention_worker *worker,
 	if (order.yields && f->now_ms - worker->waiting_ms < PATIENCE_MS)
 		return 0;
 	/* Otherwise, every new cluster would soon need a second base. */
-	if (f->log_format >
-	    MAX(store_state(worker->cut)->log_format, CMD_VERSION))
+	if (!store_state(worker->cut)->log_format)
 		store_state(worker->cut)->log_format = f->log_format;
 	order.txn = worker->cut;
 	order.time_ns = worker->cut_ns;

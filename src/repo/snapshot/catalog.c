@@ -328,8 +328,8 @@ static struct repo_name recent_name(const uint8_t *cluster)
 {
 	struct repo_name name;
 
-	(void)snprintf(
-	    name.s, sizeof(name.s), "recent/%s", repo_cluster_hex(cluster).s);
+	(void)snprintf(name.s, sizeof(name.s), REPO_RECENT_PREFIX "%s",
+	    repo_cluster_hex(cluster).s);
 	return name;
 }
 

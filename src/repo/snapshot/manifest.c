@@ -10,6 +10,7 @@
 
 #include "repo/tar/tar.h"
 #include "base/text.h"
+#include "wire/replication/cmd.h"
 
 #define MANIFEST_FILE "manifest"
 #define ERROR_FILE "corrupt"
@@ -311,6 +312,9 @@ int manifest_load(struct repo *r, struct manifest *m, struct tally_buf *known,
 	if (!err && manifest_decode(tally_buf_bytes(&raw), m, &names))
 		err = tally_fail(&why, TALLY_ECORRUPT,
 		    "%s is corrupt: it is malformed", name.s);
+	if (!err && m->state.log_format > cmd_version_max())
+		err = tally_fail(&why, TALLY_EVERSION,
+		    "%s was written by a later version", name.s);
 	if (!err && known)
 		tally_buf_put(known, names.p, names.len);
 	tally_buf_fini(&raw);

@@ -40,8 +40,7 @@ int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
 /* Open the object `name` of outer as a read-only object store, reading only the
  * headers of its members. If outer is NULL, name is the path of a file. outer
  * must outlive the result. Fails with TALLY_ENOTSUP if it is not a tar file,
- * with TALLY_EVERSION if it is a backup from before 0.10.0, and with
- * TALLY_ECORRUPT if it is truncated. */
+ * and with TALLY_ECORRUPT if it is truncated. */
 int tar_store_open(struct object_store *outer, const char *name,
     struct object_store **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -148,30 +148,6 @@ static void add_member(
 	s->members[i] = (struct member){tally_strdup(name), offset, size};
 }
 
-/* Fail for a file that does not begin like a tar file. A backup from before
- * 0.10.0 ends with a magic string and a hash. */
-static int refuse_file(
-    struct tar_store *s, struct tally_buf *block, struct tally_errmsg *msg)
-{
-	static const char magic[] = "TALLYBAK";
-	const size_t len = strlen(magic) + BACKUP_HASH_LEN;
-	int err = 0;
-
-	tally_buf_reset(block);
-	if (s->size >= len)
-		err = read_exactly(s, s->size - len, len, block, msg);
-	if (err)
-		return err;
-	if (!block->len || memcmp(block->p, magic, strlen(magic)) != 0)
-		return tally_fail(
-		    msg, TALLY_ENOTSUP, "%s is not a tar file", s->name);
-	return tally_fail(msg, TALLY_EVERSION,
-	    "%s is from before TallyFS 0.10.0; to convert it, use 0.10.0 to "
-	    "run `tally restore --from FILE -D DIR`, `tallyd -D DIR` and "
-	    "`tally backup create`",
-	    s->name);
-}
-
 static int read_headers(
     struct tar_store *s, struct tally_buf *block, struct tally_errmsg *msg)
 {
@@ -194,7 +170,8 @@ static int read_headers(
 		add_member(s, name, at + USTAR_BLOCK, size);
 	}
 	if (!at)
-		return refuse_file(s, block, msg);
+		return tally_fail(
+		    msg, TALLY_ENOTSUP, "%s is not a tar file", s->name);
 	return tally_fail(msg, TALLY_ECORRUPT,
 	    "%s is corrupt: it is truncated or has an invalid header at byte "
 	    "%" PRIu64,
@@ -227,7 +204,7 @@ int tar_store_open(struct object_store *outer, const char *name,
 	struct tally_buf block = tally_buf(2 * USTAR_BLOCK);
 	int err;
 
-	*s = (struct tar_store){.base = {&backend},
+	*s = (struct tar_store){.base = {.backend = &backend},
 	    .outer = outer,
 	    .fd = -1,
 	    .name = tally_strdup(name)};

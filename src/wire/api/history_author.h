@@ -27,7 +27,7 @@ struct history_claim {
 };
 
 /* Append a claim that is set to the name of a node in out, which makes it a
- * value for history_author.node. This needs CMD_VERSION_KEY_USERS. */
+ * value for history_author.node. */
 void history_claim_encode(
     const struct history_claim *claim, struct tally_buf *out);
 /* Return the two parts of a->node. The results point into it. */

@@ -52,8 +52,7 @@ struct apikey_record {
 	uint32_t owner_uid, owner_gid;
 };
 
-/* Report whether k is encoded in APIKEY_VERSION_RIGHTS. Releases before 0.13.0
- * cannot decode that, and so never accept the key without its limits. */
+/* Report whether k is encoded in APIKEY_VERSION_RIGHTS. */
 static inline bool apikey_has_rights(const struct apikey_record *k)
 {
 	return k->backs_up || k->owner_uid;

@@ -11,8 +11,7 @@ enum {
 	AT_KEY_ID = AT_REVISION + 8,
 	AT_BACKUP = AT_KEY_ID + HEAD_KEY_ID_LEN,
 	AT_SCANNED = AT_BACKUP + HEAD_BACKUP_LEN,
-	AT_MOUNT = AT_SCANNED + 1,
-	AT_BRANCH = AT_MOUNT + 2,
+	AT_BRANCH = AT_SCANNED + 1,
 };
 
 static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
@@ -24,7 +23,6 @@ static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
 	memcpy(row + AT_KEY_ID, h->key_id, HEAD_KEY_ID_LEN);
 	memcpy(row + AT_BACKUP, h->backup, strlen(h->backup));
 	row[AT_SCANNED] = h->is_scanned;
-	put_le16(row + AT_MOUNT, h->mount_len);
 	put_le32(row + AT_BRANCH, h->branch);
 }
 
@@ -41,7 +39,6 @@ void head_decode(const uint8_t *row, struct head *out)
 	*out = (struct head){.node = get_le64(row),
 	    .revision = get_le64(row + AT_REVISION),
 	    .is_scanned = row[AT_SCANNED],
-	    .mount_len = get_le16(row + AT_MOUNT),
 	    .branch = get_le32(row + AT_BRANCH)};
 	memcpy(out->location, row + 8, HEAD_LOCATION_LEN);
 	memcpy(out->key_id, row + AT_KEY_ID, HEAD_KEY_ID_LEN);

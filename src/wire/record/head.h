@@ -16,7 +16,7 @@ enum {
 	HEAD_BACKUP_LEN = 23,
 	/* Encoded. The node and the location come first and identify a row. */
 	HEAD_NAME_LEN = 8 + HEAD_LOCATION_LEN,
-	HEAD_LEN = HEAD_NAME_LEN + 8 + HEAD_KEY_ID_LEN + HEAD_BACKUP_LEN + 7,
+	HEAD_LEN = HEAD_NAME_LEN + 8 + HEAD_KEY_ID_LEN + HEAD_BACKUP_LEN + 5,
 	HEADS_MAX = 256,
 };
 
@@ -30,7 +30,6 @@ struct head {
 	uint8_t key_id[HEAD_KEY_ID_LEN];  /* zero without encryption */
 	char backup[HEAD_BACKUP_LEN + 1]; /* an ID, or "" */
 	bool is_scanned;                  /* so "" means that there is none */
-	uint16_t mount_len; /* used only by 0.12.0, and preserved for it */
 	uint32_t branch;    /* in the cluster's own row; see repo/repo.h */
 };
 

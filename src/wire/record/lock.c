@@ -52,19 +52,18 @@ uint64_t lock_name_id(uint32_t tenant, struct tally_bytes path)
 }
 
 /* Every record starts with a version byte and three zeros. */
-static int lock_read_version(
-    struct tally_reader *r, uint32_t newest, uint32_t *out)
+static int lock_read_version(struct tally_reader *r)
 {
-	*out = rd_le32(r);
-	if (r->bad || (*out & 0xff) < LOCK_VERSION)
+	const uint32_t version = rd_le32(r);
+
+	if (r->bad || (version & 0xff) < LOCK_VERSION)
 		return TALLY_ECORRUPT;
-	return *out <= newest ? 0 : TALLY_EVERSION;
+	return version == LOCK_VERSION ? 0 : TALLY_EVERSION;
 }
 
 void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 {
-	tally_buf_le32(
-	    out, s->is_revoked ? LOCK_VERSION_EXTENDED : LOCK_VERSION);
+	tally_buf_le32(out, LOCK_VERSION);
 	tally_buf_le32(out, s->ttl_ms);
 	tally_buf_le32(out, s->uid);
 	tally_buf_le32(out, s->tenant);
@@ -72,6 +71,7 @@ void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 	tally_buf_le64(out, s->renewals);
 	tally_buf_le64(out, s->grants);
 	tally_buf_le64(out, s->changes);
+	tally_buf_u8(out, s->is_revoked);
 	tally_buf_le16(out, (uint16_t)s->name.len);
 	tally_buf_put(out, s->name.p, s->name.len);
 }
@@ -80,14 +80,12 @@ int lock_session_decode(
     struct tally_bytes key, struct tally_bytes in, struct lock_session *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
-	uint32_t version;
-	int err = lock_read_version(&r, LOCK_VERSION_EXTENDED, &version);
+	int err = lock_read_version(&r);
 
 	if (err)
 		return err;
 	if (key.len != LOCK_SESSION_KEY_LEN)
 		return TALLY_ECORRUPT;
-	out->is_revoked = version == LOCK_VERSION_EXTENDED;
 	out->id = get_be64(key.p);
 	out->ttl_ms = rd_le32(&r);
 	out->uid = rd_le32(&r);
@@ -96,37 +94,20 @@ int lock_session_decode(
 	out->renewals = rd_le64(&r);
 	out->grants = rd_le64(&r);
 	out->changes = rd_le64(&r);
+	out->is_revoked = rd_u8(&r);
 	out->name = rd_bytes(&r, rd_le16(&r));
 	if (r.bad || r.left || out->name.len > LOCK_NAME_MAX)
 		return TALLY_ECORRUPT;
 	return 0;
 }
 
-/* Return the oldest version that can hold the entries. */
-static uint32_t lock_entries_version(const struct lock_entry *e, uint32_t n)
-{
-	uint32_t version = LOCK_VERSION;
-
-	for (uint32_t i = 0; i < n; i++) {
-		if (e[i].partner)
-			return LOCK_VERSION_PAIRED;
-		if (e[i].name_hash)
-			version = LOCK_VERSION_EXTENDED;
-	}
-	return version;
-}
-
 void lock_entries_encode_named(struct tally_bytes name,
     const struct lock_entry *e, uint32_t n, struct tally_buf *out)
 {
-	const uint32_t version = lock_entries_version(e, n);
-
-	tally_buf_le32(out, version);
+	tally_buf_le32(out, LOCK_VERSION);
 	tally_buf_le32(out, n);
-	if (version >= LOCK_VERSION_PAIRED) {
-		tally_buf_le16(out, (uint16_t)name.len);
-		tally_buf_put(out, name.p, name.len);
-	}
+	tally_buf_le16(out, (uint16_t)name.len);
+	tally_buf_put(out, name.p, name.len);
 	for (uint32_t i = 0; i < n; i++) {
 		tally_buf_le64(out, e[i].session);
 		tally_buf_le64(out, e[i].owner);
@@ -136,12 +117,8 @@ void lock_entries_encode_named(struct tally_bytes name,
 		tally_buf_le64(out, e[i].wait);
 		tally_buf_le32(out, e[i].pid);
 		tally_buf_le32(out, e[i].type);
-		if (version >= LOCK_VERSION_EXTENDED)
-			tally_buf_le64(out, e[i].name_hash);
-		if (version >= LOCK_VERSION_PAIRED) {
-			tally_buf_le64(out, e[i].partner);
-			tally_buf_u8(out, e[i].is_confirmed);
-		}
+		tally_buf_le64(out, e[i].partner);
+		tally_buf_u8(out, e[i].is_confirmed);
 	}
 }
 
@@ -165,6 +142,8 @@ static int lock_entry_decode(
 	e->wait = rd_le64(r);
 	e->pid = rd_le32(r);
 	type = rd_le32(r);
+	e->partner = rd_le64(r);
+	e->is_confirmed = rd_u8(r);
 	if (r->bad || e->start > e->end || e->end > LOCK_END)
 		return TALLY_ECORRUPT;
 	if (type != LOCK_SHARED && type != LOCK_EXCLUSIVE)
@@ -177,22 +156,18 @@ static int lock_entry_decode(
 
 int lock_reader_open(struct tally_bytes in, struct lock_reader *out)
 {
-	static const uint64_t entry_len[] = {[LOCK_VERSION] = LOCK_ENTRY_LEN,
-	    [LOCK_VERSION_EXTENDED] = LOCK_ENTRY_EXTENDED_LEN,
-	    [LOCK_VERSION_PAIRED] = LOCK_ENTRY_PAIRED_LEN};
 	struct tally_reader *r = &out->in;
 	int err;
 
 	*out = (struct lock_reader){.in = tally_reader(in.p, in.len)};
-	err = lock_read_version(r, LOCK_VERSION_PAIRED, &out->version);
+	err = lock_read_version(r);
 	if (err)
 		return err;
 	out->left = rd_le32(r);
-	if (out->version >= LOCK_VERSION_PAIRED)
-		out->name = rd_bytes(r, rd_le16(r));
+	out->name = rd_bytes(r, rd_le16(r));
 	if (r->bad || out->name.len > TALLY_PATH_MAX)
 		return TALLY_ECORRUPT;
-	if (out->left == 0 || r->left != out->left * entry_len[out->version])
+	if (out->left == 0 || r->left != (uint64_t)out->left * LOCK_ENTRY_LEN)
 		return TALLY_ECORRUPT;
 	return 0;
 }
@@ -208,12 +183,6 @@ int lock_reader_next(struct lock_reader *r, struct lock_entry *out)
 	if (err)
 		return err;
 	r->is_after_wait = !out->fence;
-	if (r->version >= LOCK_VERSION_EXTENDED)
-		out->name_hash = rd_le64(&r->in);
-	if (r->version >= LOCK_VERSION_PAIRED) {
-		out->partner = rd_le64(&r->in);
-		out->is_confirmed = rd_u8(&r->in);
-	}
 	return 0;
 }
 
@@ -244,8 +213,7 @@ void lock_counts_encode(const struct lock_counts *c, struct tally_buf *out)
 int lock_counts_decode(struct tally_bytes in, struct lock_counts *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
-	uint32_t version;
-	int err = lock_read_version(&r, LOCK_VERSION, &version);
+	int err = lock_read_version(&r);
 
 	if (err)
 		return err;

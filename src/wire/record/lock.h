@@ -18,18 +18,13 @@
 
 enum {
 	LOCK_VERSION = 1,
-	/* Only for a revoked session, and for locks with a name_hash. */
-	LOCK_VERSION_EXTENDED = 2,
-	LOCK_VERSION_PAIRED = 3, /* only for locks with a partner */
-	LOCK_NAME_MAX = 64,      /* of a session */
+	LOCK_NAME_MAX = 64, /* of a session */
 	LOCK_SESSION_KEY_LEN = 8,
 	LOCK_HELD_KEY_LEN = 17,
 	LOCK_KEY_LEN = 9,
 	LOCK_EXPIRED_TAG = 'x', /* first byte of such keys in STORE_USAGE */
-	LOCK_HEAD_LEN = 8,
-	LOCK_ENTRY_LEN = 56,
-	LOCK_ENTRY_EXTENDED_LEN = 64,
-	LOCK_ENTRY_PAIRED_LEN = 73,
+	LOCK_HEAD_LEN = 10,     /* without the name */
+	LOCK_ENTRY_LEN = 65,
 };
 
 static const uint64_t LOCK_END = INT64_MAX; /* largest byte offset */
@@ -61,8 +56,6 @@ struct lock_entry {
 	uint64_t wait;  /* request number, chosen by the client */
 	uint32_t pid;
 	enum lock_type type;
-	/* Of the path, if it was taken by name in log format 12; else 0. */
-	uint64_t name_hash;
 	/* The lock_name_id() or inode number of a pair's other entry, or 0. */
 	uint64_t partner;
 	/* In a name's record: a request has returned this grant, so repeating
@@ -74,7 +67,6 @@ struct lock_entry {
 struct lock_reader {
 	struct tally_bytes name; /* the locked path; empty for a file */
 	uint32_t left;           /* entries */
-	uint32_t version;
 	bool is_after_wait;
 	struct tally_reader in;
 };

@@ -476,6 +476,7 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 		return TALLY_EVERSION;
 	e.margin_ms = (int64_t)(margin & MARGIN_MANTISSA_MAX)
 		      << (margin >> MARGIN_BITS);
+	e.version = version;
 	e.nops = rd_le32(&r);
 	ops_len = rd_le32(&r);
 	e.origin = rd_le64(&r);

@@ -15,26 +15,8 @@
 #include "wire/quota.h"
 
 enum {
-	/* The oldest supported log format, in which every log begins. See also
-	 * cmd_version_max. */
-	CMD_VERSION = 11,
-	/* Since 0.12.0: CMD_LOCK_REVOKE, and locks that end with their name. */
-	CMD_VERSION_LOCK_LOSS = 12,
-	/* Likewise: an API key owns no directory above its prefix. */
-	CMD_VERSION_SHARED_PARENTS = 12,
-	/* Since 0.13.0: a lock that is taken by name stays with the name. */
-	CMD_VERSION_NAME_LOCKS = 13,
-	/* Likewise: the users who share an API key are distinguished. */
-	CMD_VERSION_KEY_USERS = 13,
-	/* Likewise: API keys with an owner, or with the right to back up. */
-	CMD_VERSION_KEY_RIGHTS = 13,
-	/* Likewise: the journal records how a blob chunk was overwritten. */
-	CMD_VERSION_CHUNK_DIFFERENCES = 13,
-	/* Restores and other administration accept a fence of any tenant. */
-	CMD_VERSION_ADMIN_FENCES = 13,
-	/* A fence can name the session of a job too. */
-	CMD_VERSION_JOB_FENCES = 13,
-	CMD_VERSION_NEWEST = CMD_VERSION_NAME_LOCKS, /* use cmd_version_max */
+	CMD_VERSION = 14,                 /* the oldest supported log format */
+	CMD_VERSION_NEWEST = CMD_VERSION, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
@@ -283,6 +265,7 @@ struct cmd_budget {
 
 /* A decoded log entry. */
 struct cmd_entry {
+	uint32_t version;  /* the log format */
 	uint64_t origin;   /* ID of the proposing node */
 	uint64_t seq;      /* that node's proposal counter */
 	int64_t time_ns;   /* earliest possible time, 0 to 2^62 */
@@ -292,8 +275,8 @@ struct cmd_entry {
 	struct cmd_budget budget; /* both UINT64_MAX if the entry has none */
 };
 
-/* Return the newest log format that this release supports. A cluster uses it
- * only after CMD_FORMAT; see "Upgrades" in doc/dev/design/cluster.md. */
+/* Return the newest log format that this release supports; see "Upgrades" in
+ * doc/dev/design/cluster.md. */
 uint32_t cmd_version_max(void);
 
 /* Build a log entry in an empty buffer: call cmd_entry_begin, append encoded

@@ -61,7 +61,10 @@ static const struct {
 
 static int fail_version(const struct hello *peer, const char **out_why)
 {
-	*out_why = peer->version < HELLO_VERSION ? "too old" : "too new";
+	*out_why =
+	    peer->version < HELLO_VERSION
+		? "the peer runs an older release, which cannot be in one cluster with this one; see MIGRATION.md"
+		: "the peer runs a newer release, which cannot be in one cluster with this one";
 	return TALLY_EVERSION;
 }
 

@@ -12,7 +12,7 @@
 #include "base/err.h"
 
 enum {
-	HELLO_VERSION = 2,
+	HELLO_VERSION = 3,
 	HELLO_LEN =
 	    36, /* in every version, so that a mismatch can be reported */
 	HELLO_CLUSTER_LEN = 16,

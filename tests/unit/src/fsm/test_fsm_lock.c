@@ -530,17 +530,13 @@ END_TEST
 
 START_TEST(a_revoked_grant_lasts_its_lease_and_cannot_be_reclaimed)
 {
-	struct cmd format = tfsm_op(CMD_FORMAT, "");
 	struct cmd lock = tfsm_op(CMD_LOCK, "job");
 	struct cmd revoke = tfsm_op(CMD_LOCK_REVOKE, "job");
 	const uint64_t old = session(), next = session();
 
-	format.format.version = CMD_VERSION_LOCK_LOSS;
 	lock.lock.session.id = revoke.lock.session.id = old;
 	ck_assert_int_eq(tfsm_run(&f, &lock), 0);
 	ck_assert_int_eq(do_range(old, 0, 1, 9), 0);
-	ck_assert_int_eq(tfsm_run(&f, &revoke), TALLY_ENOTSUP);
-	ck_assert_int_eq(tfsm_run(&f, &format), 0);
 	ck_assert_int_eq(tfsm_run(&f, &revoke), 0);
 	ck_assert_int_eq(end(CMD_SESSION_RENEW, old), TALLY_ESESSION);
 	ck_assert_int_eq(do_range(old, 0, 21, 29), TALLY_ESESSION);
@@ -606,7 +602,7 @@ START_TEST(session_is_bound_to_tenant_and_user)
 }
 END_TEST
 
-START_TEST(lock_by_path_locks_the_inode)
+START_TEST(lock_by_path_locks_the_name_and_the_file)
 {
 	struct cmd op = tfsm_op(CMD_LOCK, "cron/nightly");
 	struct tally_attr attr;
@@ -625,8 +621,10 @@ START_TEST(lock_by_path_locks_the_inode)
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ELOCKED);
 	ck_assert_uint_eq(counts().sessions, 1); /* no session leaks */
 	ck_assert_int_eq(tfsm_rename(&f, "cron/nightly", "n"), 0);
+	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ELOCKED);
 	op.key = tally_bytes_str("n");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ELOCKED);
+	op.key = tally_bytes_str("cron/nightly");
 	op.type = CMD_UNLOCK;
 	op.lock.session.id = s;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -1004,14 +1002,6 @@ START_RANDOM_TEST(random_requests_preserve_invariants, 1)
 }
 END_TEST
 
-static void set_format(uint32_t version)
-{
-	struct cmd op = tfsm_op(CMD_FORMAT, "");
-
-	op.format.version = version;
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-}
-
 /* Request the name "f", and return whether it is granted. */
 static bool request_name(uint64_t s, uint32_t flags)
 {
@@ -1029,7 +1019,6 @@ START_TEST(waiters_for_a_name_are_served_in_order)
 	const uint64_t s[] = {session(), session(), session(), session()};
 	const uint64_t by_file = session();
 
-	set_format(CMD_VERSION_NAME_LOCKS);
 	ck_assert(request_name(s[0], SHARED));
 	ck_assert_int_eq(do_flock(by_file, 0, 0, 1), 0);
 	ck_assert(!request_name(s[1], 0) && !request_name(s[2], 0));
@@ -1049,7 +1038,6 @@ END_TEST
 
 START_TEST(a_waiter_for_the_file_does_not_hold_the_name)
 {
-	set_format(CMD_VERSION_NAME_LOCKS);
 	ck_assert_int_eq(do_flock(session(), 0, SHARED, 0), 0);
 	ck_assert(!request_name(session(), 0));
 	ck_assert(request_name(session(), SHARED));
@@ -1088,14 +1076,11 @@ START_RANDOM_TEST(random_names_preserve_invariants, 1)
 
 	for (int i = 0; i < 4; i++)
 		s[i] = session();
-	set_format(CMD_VERSION_LOCK_LOSS);
 	for (int i = 0; i < 2000; i++) {
 		const uint64_t r = run_rand(&seed);
 		uint64_t *own = &s[r >> 32 & 3];
 		const struct cmd op = draw_on_names(r, *own);
 
-		if (i == 40)
-			set_format(CMD_VERSION_NAME_LOCKS);
 		if (run_lock(&op) == TALLY_ESESSION || (r >> 40) % 16 == 0) {
 			(void)end(r >> 50 & 1 ? CMD_SESSION_CLOSE
 					      : CMD_SESSION_EXPIRE,
@@ -1134,7 +1119,7 @@ int main(void)
 	    a_grant_to_a_waiter_prevents_the_reclaim,
 	    a_renewal_that_came_first_wins,
 	    session_is_bound_to_tenant_and_user,
-	    lock_by_path_locks_the_inode,
+	    lock_by_path_locks_the_name_and_the_file,
 	    new_lock_files_have_distinct_inodes,
 	    only_values_are_locked,
 	    locks_per_file_are_limited,

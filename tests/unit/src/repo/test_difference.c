@@ -29,14 +29,6 @@ static void apply(struct cmd op)
 	states[st.revision] = st;
 }
 
-static void set_format(uint32_t version)
-{
-	struct cmd op = tfsm_op(CMD_FORMAT, "");
-
-	op.format.version = version;
-	apply(op);
-}
-
 static struct cmd blob_op(enum cmd_type type, const char *key)
 {
 	struct cmd op = tfsm_op(type, key);
@@ -73,11 +65,10 @@ static void scramble(size_t at, size_t count)
 		data[at++] += (uint8_t)(1 + gen_below(&g, 255));
 }
 
-static void begin(uint32_t log_format, size_t size, uint64_t seed)
+static void begin(size_t size, uint64_t seed)
 {
 	gen_init(&g, seed);
 	memset(data, 0, sizeof(data));
-	set_format(log_format);
 	fix_base(one);
 	scramble(0, len = size);
 	save("db");
@@ -162,7 +153,7 @@ enum { SMALL_CHANGES = sizeof(small_changes) / sizeof(*small_changes) };
 
 START_TEST(a_small_change_adds_little_whichever_node_archives_it)
 {
-	begin(CMD_VERSION_CHUNK_DIFFERENCES, 200000, 1);
+	begin(200000, 1);
 	for (int i = 0; i < 2 * SMALL_CHANGES; i++) {
 		struct replica *r = i % 2 ? two : one;
 		uint64_t before, after;
@@ -231,12 +222,10 @@ START_RANDOM_TEST(random_changes_of_blobs_survive_retention, 1)
 	uint64_t first = 1;
 
 	fix_use_key(FIX_SECRET, NULL);
-	begin(CMD_VERSION_CHUNK_DIFFERENCES - 1, SIZE, run_seed());
+	begin(SIZE, run_seed());
 	for (int i = 1; i <= STEPS; i++) {
 		struct replica *r = gen_below(&g, 2) ? two : one;
 
-		if (i == 10)
-			set_format(CMD_VERSION_CHUNK_DIFFERENCES);
 		change_at_random();
 		if (gen_below(&g, 20) == 0)
 			fix_restart(r);
@@ -263,7 +252,7 @@ START_TEST(a_backlog_is_archived_as_differences_in_several_segments)
 {
 	size_t objects;
 
-	begin(CMD_VERSION_CHUNK_DIFFERENCES, 1000000, 1);
+	begin(1000000, 1);
 	objects = fix_count("chunks/", NULL);
 	for (int i = 0; i < 45; i++) {
 		memset(data, i, 450000);
@@ -280,7 +269,7 @@ START_TEST(a_chunk_is_stored_whole_if_its_predecessor_was_collected)
 {
 	size_t objects;
 
-	begin(CMD_VERSION_CHUNK_DIFFERENCES, SIZE, 1);
+	begin(SIZE, 1);
 	objects = fix_count("chunks/", NULL);
 	fix.chunk_count = 0;
 	overwrite();
@@ -293,66 +282,15 @@ END_TEST
 
 /* --- formats */
 
-/* Return what a release with only the first version makes of a segment's body.
- */
-static int peek_body(
-    const struct timeline_id *t, unsigned level, uint64_t first)
+START_TEST(differences_survive_a_merge)
 {
-	struct tally_buf b = tally_buf(SIZE_MAX);
-	struct frame_head head;
-	int err;
-
-	OK(repo_fetch(
-	    one->repo, segment_name(t, level, first).s, &b, &fix.msg));
-	OK(frame_peek(tally_buf_bytes(&b), &head));
-	err = frame_peek(tally_bytes(b.p + head.len, b.len - head.len), &head);
-	tally_buf_fini(&b);
-	return err;
-}
-
-START_TEST(nothing_new_is_written_before_finalization)
-{
-	struct tally_buf local = tally_buf(SIZE_MAX);
-	struct journal_revision r;
-	struct journal_effect e;
-	struct timeline_id id;
-	struct tally_reader in;
-	struct store_txn *t;
-
-	begin(CMD_VERSION_CHUNK_DIFFERENCES - 1, SIZE, 1);
-	id = fix_base(one).timeline;
-	for (int i = 0; i < SMALL_CHANGES; i++)
-		small_changes[i]();
-	OK(store_begin_read(one->f.store, &t));
-	OK(store_journal_read(
-	    t, &(struct journal_position){1, 0}, SIZE_MAX, &local));
-	store_abort(t);
-	for (in = tally_reader(local.p, local.len); in.left;) {
-		OK(journal_next_revision(&in, &r));
-		while (r.effects.left) {
-			OK(journal_next_effect(&r.effects, &e));
-			RUN_MUST(e.kind <= JOURNAL_EXTEND);
-		}
-	}
-	tally_buf_fini(&local);
-	fix_flush(one);
-	OK(peek_body(&id, 0, 2));
-}
-END_TEST
-
-START_TEST(differences_have_their_own_version_also_after_a_merge)
-{
-	struct timeline_id id;
-
-	begin(CMD_VERSION_CHUNK_DIFFERENCES, SIZE, 1);
-	id = fix_base(one).timeline;
+	begin(SIZE, 1);
 	for (int i = 0; i <= MERGE_SEGMENTS; i++) {
 		small_changes[i % SMALL_CHANGES]();
 		fix_flush(one);
 	}
-	FAILS(peek_body(&id, 0, 2), TALLY_EVERSION);
 	fix_keep(one);
-	FAILS(peek_body(&id, 1, 2), TALLY_EVERSION);
+	ck_assert_uint_eq(fix_count("journal/1/", NULL), 1);
 	assert_restorable_from(1);
 }
 END_TEST
@@ -372,7 +310,7 @@ START_TEST(differences_match_their_golden_file)
 	struct timeline t = {.count = 0};
 	struct store_txn *txn;
 
-	begin(CMD_VERSION_CHUNK_DIFFERENCES, 1000, 1);
+	begin(1000, 1);
 	t.id = fix_base(one).timeline;
 	transact();
 	shorten();
@@ -398,9 +336,7 @@ int main(void)
 	    random_changes_of_blobs_survive_retention,
 	    a_backlog_is_archived_as_differences_in_several_segments,
 	    a_chunk_is_stored_whole_if_its_predecessor_was_collected,
-	    nothing_new_is_written_before_finalization,
-	    differences_have_their_own_version_also_after_a_merge,
-	    differences_match_their_golden_file};
+	    differences_survive_a_merge, differences_match_their_golden_file};
 
 	return RUN_TESTS_WITHIN("repo_difference", fix_open, end, tests);
 }

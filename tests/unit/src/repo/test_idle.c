@@ -123,7 +123,7 @@ static const struct object_backend backend = {.close = on_close,
     .read = on_read,
     .remove = on_remove,
     .list = on_list};
-static struct object_store bucket = {&backend};
+static struct object_store bucket = {.backend = &backend};
 
 /* --- the cluster, whose nodes share the first replica's store */
 

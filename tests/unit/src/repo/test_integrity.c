@@ -324,11 +324,11 @@ static void check_golden(const char *file)
 
 START_TEST(the_golden_repositories_can_be_restored)
 {
-	check_golden("repo-1-plain.tar");
+	check_golden("repo-2-plain.tar");
 	fix_close();
 	fix_open();
 	fix_use_key(FIX_SECRET, NULL);
-	check_golden("repo-1-sealed.tar");
+	check_golden("repo-2-sealed.tar");
 }
 END_TEST
 

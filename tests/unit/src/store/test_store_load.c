@@ -409,7 +409,7 @@ END_TEST
 
 /* --- golden file */
 
-static const char old_store[] = TEST_DATA "/store-9.mdb";
+static const char old_store[] = TEST_DATA "/store-10.mdb";
 
 /* With TEST_GOLDEN=write: make the file that later programs must open. */
 static void write_old_store(void)

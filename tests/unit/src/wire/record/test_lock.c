@@ -60,10 +60,9 @@ START_TEST(a_session_is_as_documented)
 	s.is_revoked = true;
 	tally_buf_reset(&b);
 	lock_session_encode(&s, &b);
-	run_golden("session-2.bin", b.p, b.len);
 	ck_assert_int_eq(lock_session_decode(k, tally_buf_bytes(&b), &d), 0);
 	ck_assert(d.is_revoked);
-	b.p[0] = LOCK_VERSION_EXTENDED + 1;
+	b.p[0] = LOCK_VERSION + 1;
 	ck_assert_int_eq(
 	    lock_session_decode(k, tally_buf_bytes(&b), &d), TALLY_EVERSION);
 }
@@ -111,8 +110,7 @@ START_TEST(locks_are_as_documented)
 		    TALLY_ECORRUPT);
 	ck_assert_int_eq(
 	    lock_entries_decode(tally_buf_bytes(&b), d, 1, &n), TALLY_ECORRUPT);
-	ck_assert_int_eq(
-	    entries_with(0, LOCK_VERSION_PAIRED + 1), TALLY_EVERSION);
+	ck_assert_int_eq(entries_with(0, LOCK_VERSION + 1), TALLY_EVERSION);
 	ck_assert_int_eq(entries_with(1, 1), TALLY_EVERSION);
 	/* A bad type, an inverted range, and a grant after a wait. */
 	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + 52, 3), TALLY_ECORRUPT);
@@ -122,12 +120,6 @@ START_TEST(locks_are_as_documented)
 	ck_assert_int_eq(entries_with(0, LOCK_VERSION), 0);
 	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + LOCK_ENTRY_LEN + 32, 1),
 	    TALLY_ECORRUPT);
-	e[1].name_hash = 0x5152535455565759;
-	tally_buf_reset(&b);
-	lock_entries_encode(e, 2, &b);
-	run_golden("locks-2.bin", b.p, b.len);
-	ck_assert_int_eq(lock_entries_decode(tally_buf_bytes(&b), d, 2, &n), 0);
-	ck_assert_int_eq(memcmp(e, d, sizeof(e)), 0);
 }
 END_TEST
 
@@ -144,7 +136,7 @@ START_TEST(the_record_of_a_name_reads_back)
 	struct lock_entry d;
 
 	lock_entries_encode_named(name, &e, 1, &b);
-	run_golden("locks-3.bin", b.p, b.len);
+	run_golden("locks-named-1.bin", b.p, b.len);
 	ck_assert_int_eq(lock_reader_open(tally_buf_bytes(&b), &r), 0);
 	ck_assert(tally_bytes_eq(r.name, name));
 	ck_assert_int_eq(lock_reader_next(&r, &d), 0);

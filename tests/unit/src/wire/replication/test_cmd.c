@@ -425,25 +425,16 @@ START_TEST(newer_types_and_flags_are_refused)
 }
 END_TEST
 
-/* Encode an entry with the first count types of command, and the fields that
- * they have in this log format. */
-static void encode_first(uint32_t count, uint32_t format)
+static void encode_samples(void)
 {
 	cmd_entry_begin(
 	    &b, 0x0102030405060708, 0x1112131415161718, 1795260720123456789);
-	for (size_t i = 0; i < count; i++) {
-		struct cmd c = full(types[i]);
+	for (size_t i = 0; i < TYPES; i++) {
+		const struct cmd c = full(types[i]);
 
-		if (format < CMD_VERSION_JOB_FENCES)
-			c.fence.job = 0;
 		cmd_encode(&c, &b);
 	}
-	cmd_entry_end(&b, count);
-}
-
-static void encode_samples(void)
-{
-	encode_first(TYPES, CMD_VERSION_NEWEST);
+	cmd_entry_end(&b, TYPES);
 }
 
 START_TEST(a_log_entry_is_as_documented)
@@ -451,17 +442,9 @@ START_TEST(a_log_entry_is_as_documented)
 	struct cmd_entry e;
 	struct cmd d;
 
-	encode_first(45, CMD_VERSION);
-	run_golden("log-11.bin", b.p, b.len);
-	tally_buf_reset(&b);
-	encode_first(TYPES, CMD_VERSION_LOCK_LOSS);
-	cmd_entry_set_version(&b, CMD_VERSION_LOCK_LOSS);
-	ck_assert_uint_eq(b.len % 8, 0);
-	run_golden("log-12.bin", b.p, b.len);
-	tally_buf_reset(&b);
 	encode_samples();
-	cmd_entry_set_version(&b, CMD_VERSION_JOB_FENCES);
-	run_golden("log-13.bin", b.p, b.len);
+	ck_assert_uint_eq(b.len % 8, 0);
+	run_golden("log-14.bin", b.p, b.len);
 	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
 	ck_assert_uint_eq(e.origin, 0x0102030405060708);
 	ck_assert_uint_eq(e.seq, 0x1112131415161718);

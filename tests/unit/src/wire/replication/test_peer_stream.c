@@ -25,7 +25,7 @@ START_TEST(the_golden_hello_is_reproduced)
 
 	tally_buf_init(&golden, 1024);
 	ck_assert_int_eq(
-	    tally_file_get(TEST_DATA "/hello-2.bin", &golden, &msg), 0);
+	    tally_file_get(TEST_DATA "/hello-3.bin", &golden, &msg), 0);
 	hello_encode(&initiator, bytes);
 	ck_assert(tally_bytes_eq(
 	    tally_buf_bytes(&golden), tally_bytes(bytes, sizeof(bytes))));
@@ -95,7 +95,7 @@ START_TEST(the_initiator_checks_the_response)
 	ck_assert_int_eq(hello_check(&any, &response, &why), TALLY_EAUTH);
 	response.version++;
 	ck_assert_int_eq(hello_check(&any, &response, &why), TALLY_EVERSION);
-	ck_assert_str_eq(why, "too new");
+	ck_assert(strstr(why, "a newer release"));
 }
 END_TEST
 

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The logs in tests/data/frozen must lead to exactly the records that the
- * release which wrote them has stored. Otherwise the members of a cluster would
- * diverge during an upgrade. tests/upgrade/freeze.py describes the files. */
+/* usage: replay_fixture DIR
+ *
+ * The logs of an unpacked fixture (see freeze.py) must lead to exactly the
+ * records that the release which wrote them has stored. Otherwise the members
+ * of a cluster would diverge during an upgrade. Prints each command that the
+ * logs lack. This is a step of test_frozen.py. */
 #include <config.h>
 
-#include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,6 +28,7 @@ static const enum cmd_type types[] = {
 #undef X
 };
 
+static const char *fixture_dir;
 static bool has_succeeded[TYPES_MAX];
 
 struct replay {
@@ -145,53 +148,33 @@ static void replay_node(const char *dir, struct store_txn *expected)
 	free(raft_dir);
 }
 
-static void replay_fixture(const char *archive)
+START_TEST(every_command_has_the_effect_that_it_had_in_its_release)
 {
-	char *dir = run_tmpdir();
-	char *command =
-	    tally_format("tar -xJf '%s' -C '%s' --no-same-owner", archive, dir);
+	struct store *store = open_store(fixture_dir, "expected");
 	struct store_txn *expected;
-	struct store *store;
 
-	(void)printf("%s\n", archive);
-	ck_assert_int_eq(system(command), 0);
-	store = open_store(dir, "expected");
 	RUN_MUST(store_begin_read(store, &expected) == 0);
 	for (int n = 1; n <= NODES; n++) {
-		char *data_dir = tally_format("%s/n%d/data", dir, n);
+		char *data_dir = tally_format("%s/n%d/data", fixture_dir, n);
 
 		replay_node(data_dir, expected);
 		free(data_dir);
 	}
 	store_abort(expected);
 	store_close(store);
-	run_rmtree(dir);
-	free(command);
-	free(dir);
-}
-
-START_TEST(every_command_has_the_effect_that_it_had_in_its_release)
-{
-	glob_t found;
-
-	ck_assert_int_eq(
-	    glob(TEST_DATA "/frozen/*.tar.xz", 0, NULL, &found), 0);
-	for (size_t i = 0; i < found.gl_pathc; i++)
-		replay_fixture(found.gl_pathv[i]);
-	globfree(&found);
 	for (size_t i = 0; i < sizeof(types) / sizeof(*types); i++)
-		RUN_MUST_MSG(has_succeeded[types[i]],
-		    "no log in tests/data/frozen has command %d (%s). Leave "
-		    "those files as they are, and add a further fixture with "
-		    "`make freeze`; " ADVICE,
-		    types[i], cmd_name(types[i]));
+		if (!has_succeeded[types[i]])
+			(void)printf("lacks %s\n", cmd_name(types[i]));
 }
 END_TEST
 
-int main(void)
+int main(int argc, char **argv)
 {
 	const TTest *const tests[] = {
 	    every_command_has_the_effect_that_it_had_in_its_release};
 
-	return RUN_TESTS("fsm_frozen", tests);
+	if (argc != 2)
+		return 2;
+	fixture_dir = argv[1];
+	return RUN_TESTS("replay_fixture", tests);
 }
