@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Check the documents: their width, their links, the commands that they name, and
-# that a test runs their command blocks.
+# Check the documents: their width, their links, the commands and releases that
+# they name, and that a test runs their command blocks.
 set -euo pipefail
 cd "${top_srcdir:?}"
 export LC_ALL=C.UTF-8
@@ -119,7 +119,25 @@ check_benchmarks() {
 		complain "these tables are empty; run make bench BENCH_ONLY=NAME, or remove the benchmark"
 }
 
+# The guides describe the present. A release that is not the first in ChangeLog may
+# appear only in the section on migrating from it, and in a benchmark's results.
+# shellcheck disable=SC2016 # the program of awk
+check_releases() {
+	local earlier
+	earlier=$(sed -n '1!s/^TallyFS \([0-9.]*\) (.*/\1/p' ChangeLog | sed 's/\./[.]/g' | paste -sd '|')
+	[ -n "$earlier" ]
+	find README doc -path doc/dev -prune -o -type f ! -name '*.png' -print0 |
+		xargs -0 awk -v release="(^|[^0-9.])($earlier)([^0-9.]|[.]([^0-9]|\$)|\$)" '
+			FNR == 1 { is_exempt = 0 }
+			FILENAME == "doc/MIGRATION.md" && /^## / { is_exempt = /^## From TallyFS / }
+			/^<!-- (bench|end): / { is_exempt = /bench:/ }
+			{ text = $0; gsub(/\[[^]]*\]\([A-Z.md]*#from-tallyfs-[0-9]+\)/, "", text) }
+			!is_exempt && text ~ release { print FILENAME ":" FNR ": " $0; bad = 1 }
+			END { exit bad }' || complain "these lines name an earlier release"
+}
+
 check_width
+check_releases
 check_benchmarks
 check_threats
 check_links
