@@ -250,16 +250,11 @@ int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 	if (op->format.version > cmd_version_max())
 		return TALLY_EVERSION;
-	if (op->format.version > fsm_log_format(st))
+	if (op->format.version > store_log_format(st))
 		st->log_format = op->format.version;
 	r->has_number = true;
-	r->number = fsm_log_format(st);
+	r->number = store_log_format(st);
 	return 0;
-}
-
-uint32_t fsm_log_format(const struct store_state *st)
-{
-	return st->log_format ? st->log_format : cmd_version_max();
 }
 
 /* Finish the current revision, if any. The next change starts a new one. */

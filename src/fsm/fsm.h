@@ -86,10 +86,6 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
  * executing or has failed on; 0 during the work for the whole entry. */
 extern _Thread_local volatile uint32_t fsm_position;
 
-/* Return the log format that the cluster writes in this state. A new cluster
- * has the newest, which its first entry then stores on every member. */
-uint32_t fsm_log_format(const struct store_state *st);
-
 /* Return a local counter that increases whenever a wait is granted or a session
  * ends. */
 uint64_t fsm_lock_events(const struct fsm *f);

@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "base/file.h"
+#include "wire/replication/cmd.h"
 
 const char *const store_names[STORE_DB_COUNT] = {
     [STORE_ENTRY] = "node.0",
@@ -123,6 +124,11 @@ int store_err(int mdb, const char *what)
 		    F_END);
 		return TALLY_EIO;
 	}
+}
+
+uint32_t store_log_format(const struct store_state *s)
+{
+	return s->log_format ? s->log_format : cmd_version_max();
 }
 
 void store_state_encode(

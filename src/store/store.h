@@ -72,10 +72,15 @@ struct store_state {
 	uint64_t idem_count;
 	uint64_t idem_bytes;
 	uint32_t next_tenant;
-	uint32_t log_format; /* 0 before the first entry; see fsm_log_format */
-	uint8_t voters;      /* that there should be; 0 if not recorded */
+	uint32_t
+	    log_format; /* 0 before the first entry; see store_log_format */
+	uint8_t voters; /* that there should be; 0 if not recorded */
 	struct state_hash hash;
 };
+
+/* Return the log format that the cluster writes in this state. A new cluster
+ * has the newest, which its first entry then stores on every member. */
+uint32_t store_log_format(const struct store_state *s);
 
 enum { STORE_STATE_LEN = 128 }; /* encoded, see doc/dev/FORMAT.md */
 void store_state_encode(

@@ -139,6 +139,7 @@ static void fuzz_locks(struct tally_bytes in)
 	struct lock_session s;
 	struct lock_counts c;
 	struct tally_buf b;
+	struct lock_reader r;
 	uint32_t n;
 
 	tally_buf_init(&b, FUZZ_MAX);
@@ -150,8 +151,9 @@ static void fuzz_locks(struct tally_bytes in)
 		lock_counts_encode(&c, &b);
 		fuzz_same(&b, in);
 	}
-	if (lock_entries_decode(in, e, FSM_LOCKS_CAP, &n) == 0) {
-		lock_entries_encode(e, n, &b);
+	if (lock_reader_open(in, &r) == 0 &&
+	    lock_entries_decode(in, e, FSM_LOCKS_CAP, &n) == 0) {
+		lock_entries_encode_named(r.name, e, n, &b);
 		fuzz_same(&b, in);
 	}
 	tally_buf_fini(&b);

@@ -71,7 +71,9 @@ def test_a_repository_is_only_read(sandbox, plain):
 
     # The remedy needs no restart.
     location.rename(sandbox.dir / "aside")
-    node.wait_for_tally("backup", "create")
+    assert "tally backup accept" in node.tally("backup", "create", status=1).err
+    node.tally("backup", "accept")
+    node.tally("backup", "create")
     wait_for(lambda: node.tally("--json", "status").json["verdict"] == "healthy", "health")
     node.stop()
     shutil.rmtree(location)

@@ -469,9 +469,6 @@ static int write_base(struct retention_worker *worker,
 	worker->is_waiting = true;
 	if (order.yields && f->now_ms - worker->waiting_ms < PATIENCE_MS)
 		return 0;
-	/* Otherwise, every new cluster would soon need a second base. */
-	if (!store_state(worker->cut)->log_format)
-		store_state(worker->cut)->log_format = f->log_format;
 	order.txn = worker->cut;
 	order.time_ns = worker->cut_ns;
 	worker->cut = NULL;

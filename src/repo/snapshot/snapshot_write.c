@@ -436,6 +436,7 @@ static int begin_state(struct writing *w)
 	if (err)
 		return store_failed(w, err);
 	w->expected = *store_state(w->txn);
+	w->expected.log_format = store_log_format(&w->expected);
 	err = subtract(w, STORE_LEASE, 0, UINT8_MAX);
 	if (!err)
 		err = subtract(w, STORE_LOCK, 0, UINT8_MAX);

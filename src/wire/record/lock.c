@@ -61,6 +61,14 @@ static int lock_read_version(struct tally_reader *r)
 	return version == LOCK_VERSION ? 0 : TALLY_EVERSION;
 }
 
+static bool lock_read_bool(struct tally_reader *r)
+{
+	const uint8_t byte = rd_u8(r);
+
+	r->bad |= byte > 1;
+	return byte;
+}
+
 void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 {
 	tally_buf_le32(out, LOCK_VERSION);
@@ -94,7 +102,7 @@ int lock_session_decode(
 	out->renewals = rd_le64(&r);
 	out->grants = rd_le64(&r);
 	out->changes = rd_le64(&r);
-	out->is_revoked = rd_u8(&r);
+	out->is_revoked = lock_read_bool(&r);
 	out->name = rd_bytes(&r, rd_le16(&r));
 	if (r.bad || r.left || out->name.len > LOCK_NAME_MAX)
 		return TALLY_ECORRUPT;
@@ -143,7 +151,7 @@ static int lock_entry_decode(
 	e->pid = rd_le32(r);
 	type = rd_le32(r);
 	e->partner = rd_le64(r);
-	e->is_confirmed = rd_u8(r);
+	e->is_confirmed = lock_read_bool(r);
 	if (r->bad || e->start > e->end || e->end > LOCK_END)
 		return TALLY_ECORRUPT;
 	if (type != LOCK_SHARED && type != LOCK_EXCLUSIVE)
