@@ -60,7 +60,6 @@ libfs_a_SOURCES = \
 	fs/fuse/ops_job.c \
 	fs/fuse/ops_lock.c \
 	fs/fuse/ops_name.c \
-	fs/fuse/ops_noopen.c \
 	fs/fuse/ops_path.c \
 	fs/fuse/ops_priv.h \
 	fs/fuse/ops_refresh.c \

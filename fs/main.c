@@ -83,7 +83,6 @@ static int fs_init(
 	    .uid = geteuid(),
 	    .gid = getegid(),
 	    .began_ns = tally_clock_real_ns(),
-	    .no_open = opts->no_open,
 	    .is_read_only = opts->read_only,
 	    .maps_shared = opts->shared_mmap || opts->read_only,
 	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
@@ -470,7 +469,7 @@ static int run(struct fs *fs, struct options *opts, int inherited_fd)
 		    0) /* otherwise files are open on the mount */
 			return opts->failure_status;
 	}
-	ops_get_table(fs->no_open, &ops);
+	ops_get_table(&ops);
 	se = fuse_session_new(&opts->fuse, &ops, sizeof(ops), fs);
 	if (!se) /* libfuse has named the bad option */
 		return opts->usage_status;

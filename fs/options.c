@@ -48,7 +48,6 @@ static const struct fuse_opt options_table[] = {
     OPT("lease=%s", lease),
     OPT("timeout=%s", timeout),
     OPT("subdir=%s", subdir),
-    OPT("noopen", no_open),
     OPT("nosymfollow", no_symfollow),
     OPT("shared_mmap", shared_mmap),
     OPT("ro", read_only),
@@ -97,8 +96,6 @@ static const char options_help[] =
     "  -o cache=coherent     cache what the change feed covers (default)\n"
     "  -o cache=none         send every lookup to the daemon\n"
     "  -o ro                 mount read-only\n"
-    "  -o noopen             mount only keys/, read-only, for the fastest "
-    "reads\n"
     "  -o shared_mmap        allow writable shared mappings; safe on one host "
     "only\n"
     "  -o allow_other        admit all users, subject to the file modes\n"
@@ -318,8 +315,6 @@ static int options_subdir(struct options *o)
 		    "\"");
 	if (*path && tally_path_check(tally_bytes_str(path)))
 		return options_bad("subdir has an invalid path: ", path, "");
-	if (o->no_open && row->kind != TREE_KEYS)
-		return options_bad("noopen needs a subdir in keys", NULL, "");
 	o->subdir_space = row;
 	o->subdir_path = path;
 	return 0;
@@ -342,10 +337,7 @@ static int options_choices(struct options *o)
 		return options_bad("consistency=linearizable and "
 				   "cache=coherent exclude each other",
 		    NULL, "");
-	if (o->no_open && !o->coherent)
-		return options_bad("noopen needs cache=coherent", NULL, "");
-	return o->no_open && fuse_opt_add_arg(&o->fuse, "-oro") ? TALLY_ENOMEM
-								: 0;
+	return 0;
 }
 
 /* Add the fixed options. libfuse defaults to nosuid and nodev. */

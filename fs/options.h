@@ -24,7 +24,6 @@ struct options {
 	char *timeout;
 	char *subdir;
 	int foreground;
-	int no_open;
 	int no_symfollow;
 	int shared_mmap;
 	int read_only;

@@ -122,9 +122,8 @@ static bool is_replaced_in_place(struct inode *n)
 }
 
 /* Adopt attr's generation or mark n as superseded, and return true if either
- * was necessary. Without open requests, the kernel cannot keep a version. */
-static bool track_generation(
-    const struct fs *fs, struct inode *n, const struct tally_attr *attr)
+ * was necessary. */
+static bool track_generation(struct inode *n, const struct tally_attr *attr)
 {
 	struct inode_attr *a = &n->attr;
 
@@ -135,8 +134,7 @@ static bool track_generation(
 	/* A late response describes an earlier generation. */
 	if (n->generation && attr->revision < a->last.revision)
 		return false;
-	if (!n->generation || a->is_replacing || fs->no_open ||
-	    is_replaced_in_place(n)) {
+	if (!n->generation || a->is_replacing || is_replaced_in_place(n)) {
 		n->generation = attr_generation(attr);
 		a->generation_revision = attr->revision;
 	} else {
@@ -174,7 +172,7 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 			if (bypasses_kernel(n, attr, is_own))
 				n->kernel.outdated_views = UINT64_MAX;
 		}
-		has_moved_on = track_generation(fs, n, attr);
+		has_moved_on = track_generation(n, attr);
 		if (n->is_superseded &&
 		    attr_generation(attr) != attr_generation(&a->last))
 			a->generation_revision = attr->revision;

@@ -63,7 +63,6 @@ struct fs {
 	uint32_t gid;
 	tally_nsec began_ns;
 	bool has_tenant;  /* a tenant other than the default */
-	bool no_open;     /* -o noopen */
 	bool maps_shared; /* MAP_SHARED is allowed on direct_io files */
 	bool is_read_only;
 	_Atomic uint64_t grants;           /* number of barriers (barrier.h) */
@@ -72,13 +71,12 @@ struct fs {
 	_Atomic bool is_writer;     /* its own role is known to allow writes */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 
-	/* Make the kernel drop the cached attributes of a node ID, and with
-	 * "pages" its content. Only the latter blocks (supervisor/dropper.h).
-	 * Returns 0 or -errno. Use it through kernel_attr.h. */
-	int (*invalidate)(uint64_t id, bool pages);
-	/* Make the kernel forget a node ID unless it is in use. Does not block,
-	 * and has no effect before Linux 6.18. */
-	void (*prune)(uint64_t id);
+	/* Make the kernel drop the cached attributes of a node ID. Does not
+	 * block. Returns 0 or -errno. Use it through kernel_attr.h. */
+	int (*invalidate)(uint64_t id);
+	/* Make the kernel forget those node IDs that are not in use. Does not
+	 * block, and has no effect before Linux 6.18. */
+	void (*prune)(uint64_t *ids, size_t count);
 	/* Record a failure in the caller's ctl/last_error. name may be NULL. */
 	void (*record_error)(struct fs *fs, const struct caller *c,
 	    const char *what, const char *name, int err);

@@ -86,11 +86,7 @@ static const char *space_name(const struct invalidator *f)
 /* The kernel may not have received the reply that introduces n yet. */
 static void notify(struct invalidator *f, struct inode *n)
 {
-	struct fs *fs = f->fs;
-	const int rc = fs->no_open ? fs->invalidate(n->id, true)
-				   : kernel_attr_recall(fs, n);
-
-	if (rc == -ENOENT && n->lookups)
+	if (kernel_attr_recall(f->fs, n) == -ENOENT && n->lookups)
 		tally_buf_le64(&f->missed, n->id);
 }
 
@@ -157,11 +153,11 @@ static void apply_path(
 static void detach_removed(struct inode *n, void *arg)
 {
 	struct invalidator *f = arg;
+	uint64_t id = n->id;
 
 	detach(n, f);
-	/* Without handles, forgetting it could wait for a READ. */
-	if (n->lookups && !f->fs->no_open)
-		f->fs->prune(n->id);
+	if (n->lookups)
+		f->fs->prune(&id, 1);
 }
 
 /* Detach the entry that e renames or removes. Returns true for a directory. */

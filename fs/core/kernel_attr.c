@@ -90,7 +90,7 @@ static int recall(struct fs *fs, struct inode *n, uint64_t changed_at)
 	inode_lock(n);
 	k->recalls++;
 	if (k->is_lent || (k->revision && k->revision < changed_at)) {
-		rc = fs->invalidate(n->id, false);
+		rc = fs->invalidate(n->id);
 		k->is_lent &= rc != 0;
 		k->revision = 0;
 	}

@@ -8,7 +8,6 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "fs/core/content_cache.h"
-#include "fs/supervisor/dropper.h"
 #include "fs/supervisor/supervisor.h"
 
 enum {
@@ -16,7 +15,8 @@ enum {
 	/* As many as there can be while pruning succeeds. */
 	USUAL_INODES =
 	    RECENT_INODES + CONTENT_CACHE_BYTES / CONTENT_CACHE_OVERHEAD,
-	BATCH = 1024, /* lookups, or freed names, that wake the thread */
+	BATCH = 1024,    /* lookups, or freed names, that wake the thread */
+	PRUNE_MAX = 256, /* node IDs per notification */
 	/* Limits how often a walk has to fault its free pages in again. */
 	RELEASE_DELAY_MS = 1000,
 };
@@ -37,7 +37,7 @@ struct trimmer {
 
 static void prune(struct trimmer *t)
 {
-	uint64_t ids[DROPPER_PRUNE_MAX];
+	uint64_t ids[PRUNE_MAX];
 	size_t count;
 
 	t->lookups = 0;
@@ -45,10 +45,10 @@ static void prune(struct trimmer *t)
 		t->was_oversized = true;
 	do {
 		count = inode_take_unused(
-		    t->fs->inodes, RECENT_INODES, ids, DROPPER_PRUNE_MAX);
+		    t->fs->inodes, RECENT_INODES, ids, PRUNE_MAX);
 		if (count)
-			dropper_wait(NULL, dropper_prune(ids, count));
-	} while (count == DROPPER_PRUNE_MAX && !t->is_stopping);
+			t->fs->prune(ids, count);
+	} while (count == PRUNE_MAX && !t->is_stopping);
 }
 
 static void release(struct trimmer *t)

@@ -20,7 +20,6 @@
 #include "fs/lock/job.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
-#include "fs/supervisor/dropper.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/ctl_file.h"
@@ -66,22 +65,19 @@ void ops_set_session(struct fuse_session *se)
 	session = se;
 }
 
-int ops_invalidate(uint64_t id, bool pages)
+int ops_invalidate(uint64_t id)
 {
 	struct fuse_session *se = session;
-	int rc = se ? fuse_lowlevel_notify_inval_inode(se, id, -1, 0) : 0;
 
-	if (se && !rc && pages)
-		dropper_wait(NULL, dropper_send(id, 0));
-	return rc;
+	return se ? fuse_lowlevel_notify_inval_inode(se, id, -1, 0) : 0;
 }
 
-void ops_prune(uint64_t id)
+void ops_prune(uint64_t *ids, size_t count)
 {
 	struct fuse_session *se = session;
 
 	if (se)
-		channel_prune(se, &id, 1);
+		channel_prune(se, ids, count);
 }
 
 static bool is_exiting(void)
@@ -419,7 +415,7 @@ static void ops_statfs(fuse_req_t req, fuse_ino_t id)
 	(void)fuse_reply_statfs(req, &st);
 }
 
-void ops_get_table(bool no_open, struct fuse_lowlevel_ops *out)
+void ops_get_table(struct fuse_lowlevel_ops *out)
 {
 	*out =
 	    (struct fuse_lowlevel_ops){.init = ops_init, .statfs = ops_statfs};
@@ -427,6 +423,4 @@ void ops_get_table(bool no_open, struct fuse_lowlevel_ops *out)
 	ops_add_file(out);
 	ops_add_lock(out);
 	ops_add_allocate(out);
-	if (no_open)
-		ops_use_noopen(out);
 }

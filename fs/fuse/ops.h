@@ -10,15 +10,15 @@
 
 #include "fs/core/inode.h"
 
-/* Get the handlers, for a mount with or without -o noopen. */
-void ops_get_table(bool no_open, struct fuse_lowlevel_ops *out);
+/* Get the handlers. */
+void ops_get_table(struct fuse_lowlevel_ops *out);
 
 /* Set the running session, whose end interrupts requests, or NULL. */
 void ops_set_session(struct fuse_session *se);
 /* Implements fs.invalidate. */
-int ops_invalidate(uint64_t id, bool pages);
+int ops_invalidate(uint64_t id);
 /* Implements fs.prune. */
-void ops_prune(uint64_t id);
+void ops_prune(uint64_t *ids, size_t count);
 /* The on_release function of channel_start(). */
 void ops_announce_release(uint64_t fh, void *userdata);
 /* Maps each inode to its file type. */

@@ -9,7 +9,7 @@
  * 1. A lookup is counted before the reply, so the change feed can recall what
  *    the reply lends, and is taken back if the kernel does not take the reply.
  * 2. Names cannot be recalled (core/invalidator.h), so the kernel caches only
- *    those that never change, except with -o noopen (ops_noopen.c). */
+ *    those that never change. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"
@@ -28,19 +28,9 @@
 #include "fs/core/trimmer.h"
 #include "fs/supervisor/supervisor.h"
 
-enum { NOOPEN_NAME_MS = 1000 };
-
 static double seconds(unsigned ms)
 {
 	return ms / 1000.0;
-}
-
-/* Return true if n is a cacheable entry with one name, which is not contended.
- */
-static bool may_keep_name(const struct inode *n, const struct inode_stat *s)
-{
-	return !n->row && s->attr_ms && s->st.st_nlink == 1 &&
-	       n->lookup == LOOKUP_CACHED;
 }
 
 int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
@@ -56,8 +46,6 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 		inode_forget(o->fs->inodes, n->id, 1);
 		return err;
 	}
-	if (o->fs->no_open && may_keep_name(n, &s))
-		s.name_ms = NOOPEN_NAME_MS;
 	*out = (struct fuse_entry_param){.ino = inode_node_id(n, o->c.view),
 	    .attr = s.st,
 	    .attr_timeout = seconds(s.attr_ms),
@@ -323,9 +311,8 @@ static void ops_getattr(
 	int err;
 
 	ops_begin(&o, req);
-	o.c.handle = fi && !o.fs->no_open ? supervisor_object(fi->fh) : NULL;
-	err = ops_run(&o, id,
-	    o.fs->no_open && !fi ? OPS_BY_PATH : OPS_BY_HANDLE, do_getattr, &s);
+	o.c.handle = fi ? supervisor_object(fi->fh) : NULL;
+	err = ops_run(&o, id, OPS_BY_HANDLE, do_getattr, &s);
 	/* A working directory or O_PATH descriptor outlives its entry. */
 	n = o.inodes[0];
 	if (err == TALLY_ENOTFOUND && n && n->is_removed) {

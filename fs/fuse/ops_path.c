@@ -136,7 +136,7 @@ static int run_stale(
  * change to the wrong file could not be taken back. */
 static bool checks_name_first(const struct ops_call *o)
 {
-	return o->is_change || (o->open_rights & W_OK) || o->fs->no_open;
+	return o->is_change || (o->open_rights & W_OK);
 }
 
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
@@ -152,8 +152,7 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 	    access == OPS_BY_PATH || (access == OPS_BY_ANY && !n->opens);
 	if (may_refuse && checks_name_first(o) && is_misnamed(o))
 		return ops_refuse(o);
-	/* Without open requests, any call could be one on a descriptor. */
-	o->c.by_path = may_refuse && !o->fs->no_open;
+	o->c.by_path = may_refuse;
 	err = fn(o, n, arg);
 	if (err != TALLY_ESTALE)
 		return err;

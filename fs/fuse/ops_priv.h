@@ -131,7 +131,6 @@ void ops_add_file(struct fuse_lowlevel_ops *t);
 void ops_add_name(struct fuse_lowlevel_ops *t);
 void ops_add_lock(struct fuse_lowlevel_ops *t);
 void ops_add_allocate(struct fuse_lowlevel_ops *t);
-void ops_use_noopen(struct fuse_lowlevel_ops *t);
 
 /* On FLUSH, release owner's fcntl locks on h's file. Returns the error of the
  * commit that precedes the unlock. */

@@ -8,7 +8,6 @@
 
 #include "base/log.h"
 #include "fs/blob/incomplete.h"
-#include "fs/core/attr_cache.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
@@ -48,8 +47,6 @@ static void invalidate(struct inode *n, void *arg)
 	kernel_attr_set_lent(n);
 	kernel_attr_set_stale(n);
 	(void)kernel_attr_recall(fs, n);
-	if (fs->no_open)
-		attr_cache_lend_any(n);
 }
 
 void ops_restore(struct fs *fs)

@@ -22,9 +22,8 @@
  *
  * 1. An inode changes its generation only during a replacement of its own,
  *    which change() brackets with attr_cache_set_replacing(). A new generation
- *    seen at any other time supersedes it. The exceptions are a rebind, a file
- *    with both a writer and a reader, and a mount without open requests,
- *    which has no handles to protect.
+ *    seen at any other time supersedes it. The exceptions are a rebind, and a
+ *    file with both a writer and a reader.
  * 2. A read never moves its handle to an older revision, because can_advance()
  *    refuses a response that a newer one has overtaken.
  * 3. A reader in the middle of a stored value stays in its generation until it
@@ -69,7 +68,8 @@ enum {
 
 /* --- reading */
 
-int value_get(
+/* Get a reference to the current version of n. */
+static int value_get(
     struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
 {
 	struct shared_buf *known = entry_newest_known(fs, n, 0);

@@ -35,8 +35,4 @@
 
 extern const struct inode_ops value_ops;
 
-/* Get a reference to the current version of n. */
-int value_get(struct fs *fs, struct caller *c, struct inode *n,
-    struct shared_buf **out) TALLY_MUST_CHECK;
-
 #endif

@@ -27,8 +27,7 @@ int channel_start(struct fuse_session *se, bool maps_shared,
 void channel_pass_turn(void);
 
 /* Make the kernel forget those of count node IDs that are not in use. This has
- * no effect before Linux 6.18. With -o noopen it can wait for a READ, so only
- * the dropper may call it then. Any thread. */
+ * no effect before Linux 6.18. Any thread. */
 void channel_prune(struct fuse_session *se, uint64_t *ids, size_t count);
 
 #endif

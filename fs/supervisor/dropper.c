@@ -39,8 +39,6 @@ struct drop {
 	uint64_t ticket;
 	uint64_t id;
 	uint64_t size;
-	uint64_t npruned; /* if not 0, prune these instead of dropping id */
-	uint64_t pruned[DROPPER_PRUNE_MAX]; /* only npruned are sent */
 };
 
 /* Shared by the dropper and all workers. Tickets are served in order. */
@@ -134,10 +132,7 @@ static _Noreturn void dropper_main(int socket)
 	    pthread_detach(rescuer))
 		_exit(1);
 	while (recv(socket, &d, sizeof(d), 0) > 0) {
-		if (d.npruned)
-			channel_prune(state.se, d.pruned, d.npruned);
-		else
-			dropper_drop(&d);
+		dropper_drop(&d);
 		state.shared->done = d.ticket;
 		state.shared->futex++;
 		(void)syscall(SYS_futex, &state.shared->futex, FUTEX_WAKE,
@@ -186,37 +181,21 @@ void dropper_start(struct fuse_session *se)
 		(void)waitpid(child, NULL, 0);
 }
 
-static uint64_t dropper_queue(struct drop *d)
-{
-	const size_t len =
-	    offsetof(struct drop, pruned) + d->npruned * sizeof(*d->pruned);
-
-	if (!state.shared)
-		return 0;
-	(void)pthread_mutex_lock(&state.lock);
-	d->ticket = ++state.shared->sent;
-	if (send(state.socket, d, len, MSG_DONTWAIT | MSG_NOSIGNAL) < 0) {
-		dropper_report();
-		d->ticket = 0;
-	}
-	(void)pthread_mutex_unlock(&state.lock);
-	return d->ticket;
-}
-
 uint64_t dropper_send(uint64_t id, uint64_t size)
 {
 	struct drop d = {.id = id, .size = size};
 
-	return dropper_queue(&d);
-}
-
-uint64_t dropper_prune(const uint64_t *ids, size_t count)
-{
-	struct drop d = {.npruned = count};
-
-	tally_assert(count > 0 && count <= DROPPER_PRUNE_MAX);
-	memcpy(d.pruned, ids, count * sizeof(*ids));
-	return dropper_queue(&d);
+	if (!state.shared)
+		return 0;
+	(void)pthread_mutex_lock(&state.lock);
+	d.ticket = ++state.shared->sent;
+	if (send(state.socket, &d, sizeof(d), MSG_DONTWAIT | MSG_NOSIGNAL) <
+	    0) {
+		dropper_report();
+		d.ticket = 0;
+	}
+	(void)pthread_mutex_unlock(&state.lock);
+	return d.ticket;
 }
 
 static bool dropper_is_running(void)

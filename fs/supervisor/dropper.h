@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The process that makes the kernel drop a file's cached pages, or unused
- * inodes together with theirs.
+ * The process that makes the kernel drop a file's cached pages.
  *
  * That notification waits, uninterruptibly, for each READ of the file that is
  * in progress. A worker that sent it could not exit or dump core while one was
@@ -21,13 +20,10 @@
 #ifndef TALLY_FS_SUPERVISOR_DROPPER_H
 #define TALLY_FS_SUPERVISOR_DROPPER_H
 
-#include <stddef.h>
 #include <stdint.h>
 
 struct caller;
 struct fuse_session;
-
-enum { DROPPER_PRUNE_MAX = 256 };
 
 /* Fork the dropper, before supervisor_serve(). A failure is logged. */
 void dropper_start(struct fuse_session *se);
@@ -36,8 +32,6 @@ void dropper_start(struct fuse_session *se);
  * is then raised to it. Does not block. Returns a ticket, or 0 if there is no
  * dropper. Any thread. */
 uint64_t dropper_send(uint64_t id, uint64_t size);
-/* The same for channel_prune() of 1 to DROPPER_PRUNE_MAX node IDs. */
-uint64_t dropper_prune(const uint64_t *ids, size_t count);
 /* Wait for the drop with this ticket, which may be 0, within the limits above,
  * or until c, unless it is NULL, is interrupted. Any thread, with no lock held.
  */

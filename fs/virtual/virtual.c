@@ -212,8 +212,7 @@ static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
 	struct remote_past past;
 	struct item unused;
 
-	/* Only values can be read without a handle. */
-	if (!row || (fs->no_open && row->kind != TREE_KEYS))
+	if (!row)
 		return TALLY_ENOTFOUND;
 	if (fs->has_tenant && tree_spans_tenants(row))
 		return TALLY_ENOTFOUND;

@@ -26,13 +26,12 @@ setup() {
 	use 3
 	on 1 set k old
 	start_mount alone
-	start_mount noopen -o noopen
 	TALLY_SOCKET=$work/n3/sock,$work/n1/sock start_mount several
 	expect_cached old
 }
 
 expect_cached() {
-	for m in alone noopen several; do
+	for m in alone several; do
 		wait_for is_caching "$m"
 		wait_for has_content "$work/$m/keys/k" "$1"
 	done
@@ -40,15 +39,11 @@ expect_cached() {
 
 # A call that is not served from a cache waits for the node until its deadline.
 expect_nothing_cached() {
-	local calls=() m call
-	for m in alone noopen; do
-		wait_for is_not_caching "$m"
-	done
-	for m in alone noopen; do
-		for call in cat stat; do
-			"$call" "$work/$m/keys/k" &
-			calls+=($!)
-		done
+	local calls=() call
+	wait_for is_not_caching alone
+	for call in cat stat; do
+		"$call" "$work/alone/keys/k" &
+		calls+=($!)
 	done
 	for call in "${calls[@]}"; do
 		! wait "$call" || fail "a mount serves old data"

@@ -20,7 +20,6 @@ dist_check_SCRIPTS += \
 	tests/fs/keyfile.sh \
 	tests/fs/link_tools.sh \
 	tests/fs/logs.sh \
-	tests/fs/noopen.sh \
 	tests/fs/options.sh \
 	tests/fs/parity.sh \
 	tests/fs/past.sh \

@@ -22,8 +22,8 @@ expect_status 2 tallyfs "$TALLY_SOCKET" "$work/m" more
 expect_status 2 tallyfs -o cache=coherent,consistency=linearizable \
 	"$TALLY_SOCKET" "$work/m"
 expect_err 'exclude each other'
-expect_status 2 tallyfs -o noopen,cache=none "$TALLY_SOCKET" "$work/m"
-expect_err 'noopen needs cache=coherent'
+expect_status 2 tallyfs -o noopen "$TALLY_SOCKET" "$work/m"
+expect_err 'unknown option.*noopen'
 expect_status 2 tallyfs -o cache=some "$TALLY_SOCKET" "$work/m"
 expect_status 2 tallyfs -o consistency=strong "$TALLY_SOCKET" "$work/m"
 expect_status 2 tallyfs -o umask=9 "$TALLY_SOCKET" "$work/m"

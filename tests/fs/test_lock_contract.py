@@ -23,7 +23,7 @@ def store(node, name, value):
 
 @pytest.mark.parametrize("option, space", [
     ("rw", "keys"), ("rw", "cache"), ("rw", "blobs"), ("subdir=keys/d", "keys"),
-    ("subdir=blobs/d", "blobs"), ("noopen", "keys")])
+    ("subdir=blobs/d", "blobs")])
 def test_a_barrier_overtakes_a_slow_feed(sandbox, shared_node, option, space):
     node = shared_node
     store(node, f"{space}/d/f", b"x")

@@ -76,13 +76,6 @@ def test_memory_returns_once_the_kernel_forgets(sandbox, filled, tree):
     assert {os.pread(fd, 9, 0) for fd in scattered} == {b"1"}
 
 
-@needs_pruning
-def test_a_walk_is_bounded_without_open_requests(sandbox, filled):
-    mount = Mount(sandbox, filled, "mount", "noopen").start().wait_until_caching()
-    walk(mount.path / "keys")
-    wait_until_pruned(mount)
-
-
 @needs_root
 @needs_pruning
 def test_a_walk_is_bounded_and_spares_what_is_in_use(sandbox, filled):

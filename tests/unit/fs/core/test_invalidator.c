@@ -20,20 +20,19 @@ static int recalls[INOS];
 static int recall_result;
 static uint64_t pruned;
 
-static int on_invalidate(uint64_t id, bool pages)
+static int on_invalidate(uint64_t id)
 {
 	struct inode *n = inode_get(table, id);
 
-	ck_assert(!pages);
 	if (n && n->ino < INOS)
 		recalls[n->ino]++;
 	inode_put(table, n);
 	return recall_result;
 }
 
-static void on_prune(uint64_t id)
+static void on_prune(uint64_t *ids, size_t count)
 {
-	pruned = id;
+	pruned = ids[count - 1];
 }
 
 static void report(enum tally_event_kind kind, uint64_t revision, uint64_t ino,
