@@ -44,8 +44,7 @@ run db3 'tar -xf tallyfs-*.tar.gz && tallyfs-*/install && mkdir -p /etc/tally/mi
 expect_status 2 on db3 getent passwd tally
 run db1 'tally key create host' | run db3 'umask 077; cat >/etc/tally/key'
 etc=$work/db3/root/etc/tally
-printf '%s\n' TALLYFS_SOURCE=http://db1:8080 'TALLYFS_OPTIONS=-o keyfile=/etc/tally/key' \
-	>"$etc/tallyfs.conf"
+printf '%s\n' TALLY_URL=http://db1:8080 TALLY_KEY=/etc/tally/key >"$etc/client.conf"
 printf '%s\n' PREFIX=site DIRECTORY=/srv/site TALLY_URL=http://db1:8080 TALLY_KEY=/etc/tally/key \
 	>"$etc/mirror/site.conf"
 on db3 systemctl enable --now tallyfs@srv-unit tally-mirror@site

@@ -56,10 +56,14 @@ create_client
 run ops 'mkdir /etc/tally /srv/unit; ssh -n db1 cat /etc/tally/cert.pem >/etc/tally/ca.pem
 	umask 077; ssh -n db1 tally key create ops >/etc/tally/key'
 documented ops remote-mount
-on ops tee /etc/tally/tallyfs.conf <<END
-TALLYFS_SOURCE=https://db1:8080,https://db2:8080,https://db3:8080
-TALLYFS_OPTIONS=-o keyfile=/etc/tally/key,ca=/etc/tally/ca.pem,allow_other
+on ops tee /etc/tally/client.conf <<END
+TALLY_URL=https://db1:8080,https://db2:8080,https://db3:8080
+TALLY_KEY=/etc/tally/key
+TALLY_CA=/etc/tally/ca.pem
 END
+on ops touch /etc/tally/tallyfs.conf
+refused 1 'Assertion failed' on ops systemctl start tallyfs@srv-unit
+on ops rm /etc/tally/tallyfs.conf
 on ops systemctl enable --now tallyfs@srv-unit
 mounts_work first
 
@@ -106,7 +110,7 @@ on db3 test ! -e /etc/tally/ca.key
 on db3 tally set a moved
 
 step "a host moves to that cluster only on request"
-run ops 'systemctl stop /srv/other; rm /etc/tally/tallyfs.conf'
+on ops systemctl stop /srv/other
 on db3 tallyd-setup invite --client ops >"$work/invitation"
 refused 1 'another cluster' on ops tallyfs-setup /srv/unit <"$work/invitation"
 on ops tallyfs-setup --force /srv/unit <"$work/invitation"
