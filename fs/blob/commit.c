@@ -94,18 +94,11 @@ static int upload(
 }
 
 static int send_commit(struct fs *fs, struct caller *c, struct inode *n,
-    const struct remote_at *at, struct remote_commit *m, struct tally_attr *out)
+    const struct remote_at *at, const struct remote_commit *m,
+    struct tally_attr *out)
 {
 	int err = remote_commit(fs->remote, c, at, m, out);
 
-	/* A failover has led to a node of 0.11.0. Both forms yield the same
-	 * command, so the idempotency key stays valid. */
-	if (err == TALLY_EINVAL && m->content.len) {
-		m->content.len = 0;
-		err = pending_upload(blob_of(n)->pending, c, &m->list);
-		if (!err)
-			err = remote_commit(fs->remote, c, at, m, out);
-	}
 	if (err == TALLY_EACCES && !blob_renew_grants(fs, c, n))
 		err = remote_commit(fs->remote, c, at, m, out);
 	return err;

@@ -309,15 +309,10 @@ static int start_upload(struct pending *d, struct caller *c, struct buffer *b)
  * the errors of close(2), so it would not notice that the patch has failed. */
 static int verify_base(struct pending *d, struct caller *c, struct buffer *b)
 {
-	uint32_t start = (uint32_t)b->base_len, len = 0;
 	struct tally_buf base = {0};
-	int err = remote_chunk_get_range(
-	    d->remote, c, hash_of(d, b->index), &start, &len, &base);
+	int err = remote_chunk_get_range(d->remote, c, hash_of(d, b->index),
+	    (uint32_t)b->base_len, 0, &base);
 
-	if (!err && start == 0 && base.len >= b->base_len) { /* from 0.12.0 */
-		merge(b, 0, tally_bytes(base.p, b->base_len));
-		b->is_partial = false;
-	}
 	tally_buf_fini(&base);
 	return err;
 }

@@ -224,13 +224,12 @@ static int fetch(struct reader *r, struct caller *c,
 	uint32_t start = range.offset % BLOB_CHUNK;
 	/* A request for the rest also exposes a chunk that is too long. */
 	uint32_t len = start + range.len == chunk_len ? 0 : range.len;
-	int err =
-	    remote_chunk_get_range(r->remote, c, hash, &start, &len, &data);
+	int err = remote_chunk_get_range(r->remote, c, hash, start, len, &data);
 
 	if (err)
 		tally_buf_fini(&data);
 	else
-		*out = add(r, hash, start, len ? len : chunk_len - start, data);
+		*out = add(r, hash, start, range.len, data);
 	return err;
 }
 

@@ -578,7 +578,7 @@ int remote_check_repeatable(struct remote *r, struct caller *c, int64_t sent_ms)
 	remote_answer_init(&a);
 	err = remote_run(r, c, &call, &a);
 	json = err ? NULL : json_parse(&a.body);
-	window_s = json_get_u64(json, "idempotency_s"); /* 0 up to 0.12.0 */
+	window_s = json_get_u64(json, "idempotency_s");
 	cJSON_Delete(json);
 	tally_response_fini(&a);
 	if (err)
@@ -739,7 +739,6 @@ int remote_get(struct remote *r, struct caller *c, const struct remote_ask *ask,
 {
 	struct tally_request call = {.method = "GET",
 	    .target = ask->target,
-	    .has_fallback = ask->has_fallback,
 	    .is_read = true,
 	    .linearizable = ask->linearizable,
 	    .once = ask->any_status,

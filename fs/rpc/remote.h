@@ -77,7 +77,6 @@ struct job_pool *remote_pool(struct remote *r);
 struct remote_ask {
 	const char *target;
 	unsigned deadline_ms; /* 0 = the default */
-	bool has_fallback;    /* as in struct tally_request */
 	bool any_status;      /* accept a 503, as from /readyz */
 	bool linearizable;    /* whatever the mount's options */
 	const char *range;    /* "bytes=0-9", or NULL */
@@ -167,7 +166,8 @@ void remote_refresh_key(struct remote *r);
 bool remote_is_tenant(struct remote *r, const char *name);
 /* Append the result of tally_cluster_id() to out. */
 void remote_cluster_id(struct remote *r, struct tally_buf *out);
-/* The bytes of content that a commit may carry; 0 for a node of 0.11.0. */
+/* The bytes of content that a commit may carry; 0 until a node has reported it.
+ */
 uint64_t remote_max_inline_blob(struct remote *r);
 /* The settings max_value_size, max_blob_size and blobs.grace. */
 size_t remote_max_value(struct remote *r);

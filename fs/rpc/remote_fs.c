@@ -17,7 +17,6 @@
 enum {
 	TARGET_MAX = 16384,
 	CHUNK_DEADLINE_MS = 60000, /* for a chunk to reach a majority */
-	OLD_NODE_MS = 10000,
 	ONE_CHUNK_LIST_LEN = 16 + BLOB_HASH_LEN, /* see blob_list_encode */
 };
 
@@ -198,25 +197,6 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
 	return call_for_attr(r, c, &k, out);
 }
 
-/* A node of 0.12.0 refuses to send a head or a range of a chunk. The next node
- * may be newer, so such requests are suspended only until this time. */
-static _Atomic tally_msec old_node_until_ms;
-
-static bool may_request_part(void)
-{
-	return tally_clock_mono_ms() >= old_node_until_ms;
-}
-
-/* Return true if a request for a part must be repeated in the old form. */
-static bool must_fall_back(struct caller *c, int err)
-{
-	if (err != TALLY_EINVAL)
-		return false;
-	old_node_until_ms = tally_clock_mono_ms() + OLD_NODE_MS;
-	c->msg.text[0] = '\0';
-	return true;
-}
-
 /* Move what follows the chunk list in body to head. */
 static void take_head(const struct tally_attr *attr, struct tally_buf *body,
     struct tally_buf *head)
@@ -232,41 +212,26 @@ static void take_head(const struct tally_attr *attr, struct tally_buf *body,
 	}
 }
 
-static int read_entry(struct remote *r, struct caller *c,
-    const struct remote_at *at, uint64_t have, bool with_head,
-    struct tally_attr *out_attr, struct tally_buf *out)
+int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
+    uint64_t have, struct tally_attr *out_attr, struct tally_buf *out)
 {
 	struct remote_call k;
 	char etag[24];
 	int err;
 
 	call_init(&k, "fs_read", at);
-	remote_target_option(&k.target, "with_head", with_head);
-	k.request.has_fallback = with_head;
+	remote_target_option(&k.target, "with_head", at->head != NULL);
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", have);
 	k.request.if_none_match = have ? etag : NULL;
 	*out_attr = (struct tally_attr){0};
 	err = call_run(r, c, &k);
 	if (!err && k.response.status != 304)
 		err = call_take_attr(c, &k, out_attr);
-	if (!err && with_head)
+	if (!err && at->head)
 		take_head(out_attr, &k.response.body, at->head);
 	*out = k.response.body;
 	tally_buf_init(&k.response.body, 0);
 	return call_fini(&k, err);
-}
-
-int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
-    uint64_t have, struct tally_attr *out_attr, struct tally_buf *out)
-{
-	if (at->head && may_request_part()) {
-		int err = read_entry(r, c, at, have, true, out_attr, out);
-
-		if (!must_fall_back(c, err))
-			return err;
-		tally_buf_fini(out);
-	}
-	return read_entry(r, c, at, have, false, out_attr, out);
 }
 
 int remote_blob_range(struct remote *r, struct caller *c,
@@ -517,7 +482,7 @@ static int chunk_error(int err)
 	return err == TALLY_ENODATA ? TALLY_ECORRUPT : err;
 }
 
-static int get_chunk(struct remote *r, struct caller *c,
+int remote_chunk_get_range(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], uint32_t start, uint32_t len,
     struct tally_buf *out)
 {
@@ -530,7 +495,6 @@ static int get_chunk(struct remote *r, struct caller *c,
 	remote_target_text(&k.target, "hash", hex);
 	remote_target_option(&k.target, "offset", start);
 	remote_target_option(&k.target, "length", len);
-	k.request.has_fallback = start || len;
 	k.request.deadline_ms = CHUNK_DEADLINE_MS;
 	out->limit = k.response.body.limit;
 	k.response.body = *out;
@@ -545,21 +509,7 @@ static int get_chunk(struct remote *r, struct caller *c,
 int remote_chunk_get(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out)
 {
-	return get_chunk(r, c, hash, 0, 0, out);
-}
-
-int remote_chunk_get_range(struct remote *r, struct caller *c,
-    const uint8_t hash[BLOB_HASH_LEN], uint32_t *inout_start,
-    uint32_t *inout_len, struct tally_buf *out)
-{
-	if (may_request_part()) {
-		int err = get_chunk(r, c, hash, *inout_start, *inout_len, out);
-
-		if (!must_fall_back(c, err))
-			return err;
-	}
-	*inout_start = *inout_len = 0;
-	return remote_chunk_get(r, c, hash, out);
+	return remote_chunk_get_range(r, c, hash, 0, 0, out);
 }
 
 int remote_chunk_patch(struct remote *r, struct caller *c,
@@ -574,7 +524,6 @@ int remote_chunk_patch(struct remote *r, struct caller *c,
 	remote_target_text(&k.target, "hash", hex);
 	remote_target_u64(&k.target, "size", e->len);
 	call_body(&k, e->extents);
-	k.request.has_fallback = true;
 	err = call_for_hash(r, c, &k, out_hash);
 	/* Also if an earlier attempt has left the outcome unknown. */
 	if (k.response.status == 403 || k.response.status == 404)
@@ -621,9 +570,6 @@ int remote_commit(struct remote *r, struct caller *c,
 	err = call_run(r, c, &k);
 	if (!err)
 		err = call_take_attr(c, &k, out);
-	/* Also if an earlier attempt has left the outcome unknown. */
-	if (m->content.len && k.response.status == 400)
-		err = TALLY_EINVAL;
 	return call_fini(&k, chunk_error(err));
 }
 

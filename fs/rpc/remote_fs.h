@@ -185,13 +185,12 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 /* Replace the contents of out, reusing its memory. */
 int remote_chunk_get(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out) TALLY_MUST_CHECK;
-/* The same for *inout_len bytes from *inout_start on, or for the rest if that
- * is 0. A node of 0.12.0 sends the whole chunk, and then both are set to 0. */
+/* The same for len bytes from start on, or for the rest if len is 0. */
 int remote_chunk_get_range(struct remote *r, struct caller *c,
-    const uint8_t hash[BLOB_HASH_LEN], uint32_t *inout_start,
-    uint32_t *inout_len, struct tally_buf *out) TALLY_MUST_CHECK;
+    const uint8_t hash[BLOB_HASH_LEN], uint32_t start, uint32_t len,
+    struct tally_buf *out) TALLY_MUST_CHECK;
 /* Like remote_chunk_put for the result of e. Fails with TALLY_ENOTFOUND if the
- * node lacks the base, denies access, or runs 0.12.0, which lacks the route. */
+ * node lacks the base or denies access. */
 int remote_chunk_patch(struct remote *r, struct caller *c,
     const struct chunk_edit *e,
     uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
@@ -209,7 +208,7 @@ struct remote_commit {
 };
 
 /* Replace a blob's chunk list. Returns TALLY_EPRECOND if the blob has another
- * revision, and TALLY_EINVAL if the node accepts no content. */
+ * revision. */
 int remote_commit(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct remote_commit *m,
     struct tally_attr *out) TALLY_MUST_CHECK;

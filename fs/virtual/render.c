@@ -154,7 +154,6 @@ static int cached_fetch(struct fs *fs, struct caller *c, enum render_doc which,
 	if (*only)
 		remote_target_text(&target, "only", only);
 	ask = render_request(remote_target_finish(&target));
-	ask.has_fallback = *only;
 	err = remote_get(fs->remote, c, &ask, &body);
 	out->root = err ? NULL : json_parse(&body);
 	remote_target_fini(&target);
@@ -217,12 +216,7 @@ int render_doc(struct fs *fs, struct caller *c, enum render_doc which,
 	(void)pthread_mutex_unlock(&r->lock);
 	if (err != TALLY_ENOTFOUND)
 		return err;
-	err = render_refresh(fs, c, which, name, is_alone, out);
-	if (err != TALLY_EINVAL || !is_alone)
-		return err;
-	/* A node of 0.12.0 can only list all backups. */
-	c->msg.text[0] = '\0';
-	return render_refresh(fs, c, which, name, false, out);
+	return render_refresh(fs, c, which, name, is_alone, out);
 }
 
 const char *render_id(const cJSON *object)

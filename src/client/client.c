@@ -818,7 +818,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	if (!err)
 		err = call->attempts ? client_resume(&r, call->attempts)
 				     : client_loop(&r);
-	if (call->has_user_syntax || call->has_fallback)
+	if (call->has_user_syntax)
 		a->is_malformed = false;
 	if (a->is_malformed)
 		client_record_malformed(&r);

@@ -133,9 +133,6 @@ struct tally_request {
 	/* It contains syntax that a user wrote and that only the daemon checks,
 	 * so it may be malformed without a defect in this program. */
 	bool has_user_syntax;
-	/* It has an argument that the previous release lacks, and the caller
-	 * does without that after TALLY_EINVAL. */
-	bool has_fallback;
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
 	/* Optional, for a stream: replaces deadline_ms as the silence that is
@@ -170,9 +167,8 @@ struct tally_response {
 	char gaps[208];     /* X-Tally-Gaps, or "" */
 	char warning[208];  /* X-Tally-Warning, or "" */
 	const char *source; /* source of the last attempt */
-	/* X-Tally-Malformed, unless the request has_user_syntax or
-	 * has_fallback: this program has a defect, or is newer than the daemon.
-	 */
+	/* X-Tally-Malformed, unless the request has_user_syntax: this program
+	 * has a defect, or is of another release than the daemon. */
 	bool is_malformed;
 	struct tally_buf body;
 	struct tally_errmsg error; /* message for a failed request */

@@ -11,7 +11,7 @@ import pytest
 
 from tallytest import Node, run, wait_for
 from tallytest.files import APPEND, assert_same, get, opened, put
-from tallytest.mount import Mount, start_proxy, start_remote, tls_cluster
+from tallytest.mount import Mount, start_remote, tls_cluster
 
 BUDGET = 128 << 10
 CHUNK = 4 << 20
@@ -134,14 +134,6 @@ def test_append_when_no_node_has_the_replaced_base(cluster, hosts):
         for node in cluster:
             last_chunk(node, data).unlink()
     assert_same(get(there), other + b"line\n")
-
-
-def test_append_through_a_node_without_patches(sandbox, node):
-    proxy = start_proxy(sandbox, node, PROXY_REPLACE="blob/patch blob/other")
-    path = Mount(sandbox, node, "mount", url=proxy).start().path / "blobs/log"
-    for line in b"first\n", b"second\n":
-        put(path, line, APPEND)
-    assert get(path) == b"first\nsecond\n"
 
 
 def test_a_shell_learns_that_the_replaced_chunks_exceed_the_quota(sandbox):

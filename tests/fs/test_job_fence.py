@@ -113,13 +113,6 @@ def test_a_mount_with_a_confined_key_is_fenced(sandbox, node):
     assert mount.stored("keys", "app/n") == b"held\n"
 
 
-def test_a_node_without_job_fences_checks_a_single_lock(sandbox, node):
-    proxy = start_proxy(sandbox, node, PROXY_REPLACE="Tally-Job-Fence Unknown")
-    mount = Mount(sandbox, node, "mount", url=proxy).start()
-    job(mount, f"cd {mount}/keys; echo held >n; {LOSE}; echo stale >n; true", 4)
-    assert mount.stored("keys", "n") == b"held\n"
-
-
 @pytest.mark.parametrize("data", [b"", b"stale"])
 def test_what_a_killed_job_left_open_stays_fenced(here, data):
     name = "blobs" if data else "keys", "left"

@@ -129,7 +129,7 @@ static void print_backup(const cJSON *json)
 {
 	const char *id = json_get_str(json, "last_backup");
 
-	if (!id) /* the node is starting, or older than 0.13.0 */
+	if (!id) /* the node is starting */
 		(void)puts("backup    unknown");
 	else if (!*id)
 		(void)puts("backup    none");

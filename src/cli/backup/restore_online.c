@@ -299,7 +299,7 @@ static void pin_revert(struct cli *c)
 	call_put_text(&c->call, "yes", "true");
 }
 
-/* Return false if there is none to print, as from a node of release 0.11.0. */
+/* Return false if there is none to print, as with --json. */
 static bool print_revert_command(struct cli *c)
 {
 	struct tally_buf command = tally_buf(SIZE_MAX);

@@ -221,19 +221,9 @@ static void end_listing(struct cli *sub)
 	cli_fini(sub);
 }
 
-/* Like cli_request, but do without "brief" if the node, as in 0.12.0, lacks it.
- */
-static int request_brief(struct cli *sub)
+static int request_page(struct cli *sub)
 {
-	const bool is_brief = call_is_true(&sub->call, "brief");
-	int err;
-
 	cli_wait_begin(sub);
-	err =
-	    cli_request(sub, &(struct tally_request){.has_fallback = is_brief});
-	if (err != TALLY_EINVAL || !is_brief)
-		return err;
-	call_unset(&sub->call, "brief");
 	return cli_request(sub, NULL);
 }
 
@@ -288,7 +278,7 @@ static int put_large_subject(
 		call_put_text(
 		    &sub.call, "author", json_get_str(edit, "author"));
 	for (;;) {
-		status = status_of(&sub, request_brief(&sub));
+		status = status_of(&sub, request_page(&sub));
 		cJSON_ArrayForEach(row, member(&sub, "versions"))
 		    put_run(row, out);
 		if (status || !cJSON_IsTrue(member(&sub, "more")))
@@ -411,7 +401,7 @@ static int count_rows(
 		int err;
 
 		call_put_number(&sub->call, "limit", max - *out);
-		err = request_brief(sub);
+		err = request_page(sub);
 		if (err)
 			return err;
 		*out += rows_of(sub);

@@ -342,9 +342,6 @@ static int sync_mount(struct mounts *m, const struct mount_entry *e,
 		return TALLY_EINTR;
 	if (is_unusable(error))
 		return TALLY_ENOTFOUND;
-	if (error == ENODATA)
-		return warn_of_stale_data(
-		    e->path, "it runs 0.12.0 or earlier; mount it again");
 	if (!*id.text)
 		return warn_of_stale_data(e->path,
 		    "neither it nor its source says which cluster it "
