@@ -378,7 +378,7 @@ static int identify_caller(struct request *r)
  * It must not be nobody, since untrusted services run as that user. */
 static int identify_owner(struct request *r)
 {
-	struct tally_bytes v = http_req_header(r->http, "tally-owner");
+	struct tally_bytes v = http_req_header(r->http, "x-tally-owner");
 	struct client *c = &r->client;
 
 	if (c->has_key && !c->has_user)
@@ -387,15 +387,15 @@ static int identify_owner(struct request *r)
 		return 0;
 	if (!c->has_key)
 		return request_fail(
-		    r, TALLY_EPERM, "header Tally-Owner requires an API key");
+		    r, TALLY_EPERM, "header X-Tally-Owner requires an API key");
 	if (r->headers.caller.p)
 		return request_fail(r, TALLY_EINVAL,
-		    "header Tally-Owner conflicts with X-Tally-Caller; give "
+		    "header X-Tally-Owner conflicts with X-Tally-Caller; give "
 		    "only one");
 	if (!parse_id(tally_bytes_cut(&v, ':'), &c->uid) ||
 	    !parse_id(v, &c->gid))
 		return request_fail(
-		    r, TALLY_EINVAL, "header Tally-Owner must be UID:GID");
+		    r, TALLY_EINVAL, "header X-Tally-Owner must be UID:GID");
 	return 0;
 }
 
@@ -429,7 +429,6 @@ static bool acts_for_guest(const struct request *r)
 
 	if (!r->client.names_caller)
 		return false;
-	/* An older mount does not say which user runs it. */
 	if (!r->headers.holder.p || !parse_id(r->headers.holder, &holder))
 		return true;
 	return holder != r->client.caller.uid;

@@ -40,20 +40,19 @@ static const struct {
 	const char *syntax;
 } headers[HEADERS] = {
     [H_AUTHORIZATION] = {"Authorization", 0, NULL},
-    [H_HOLDER] = {"Tally-Key-Holder", 0, "a numeric user ID"},
+    [H_HOLDER] = {"X-Tally-Key-Holder", 0, "a numeric user ID"},
     [H_CALLER] = {"X-Tally-Caller", 0, NULL},
     [H_READER] = {"X-Tally-Reader", 0, "a numeric user ID"},
     [H_MODES] = {"X-Tally-Modes", 0, "\"checked\""},
     [H_TENANT] = {"X-Tally-Tenant", OP_TENANT | OP_ANY_TENANT,
 	"a name of letters, digits, '.', '_' and '-'"},
     [H_KEY_TENANT] = {"X-Tally-Key-Tenant", 0, NULL},
-    /* Release 0.11.0 refuses unknown names that begin with X-Tally-. */
-    [H_OWNER] = {"Tally-Owner", 0, NULL},
-    [H_USER] = {"Tally-User", 0,
+    [H_OWNER] = {"X-Tally-Owner", 0, NULL},
+    [H_USER] = {"X-Tally-User", 0,
 	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and "
 	"accompanied by an API key"},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
-    [H_JOB_FENCE] = {"Tally-Job-Fence", 0, "the number of a session"},
+    [H_JOB_FENCE] = {"X-Tally-Job-Fence", 0, "the number of a session"},
     [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},
     [H_IF_MATCH] = {"If-Match", OP_IF_MATCH, "one revision"},
     [H_IF_NONE_MATCH] = {"If-None-Match", OP_IF_ABSENT | OP_IF_CHANGED,
@@ -209,6 +208,12 @@ static int decode_field(struct request *r, struct tally_bytes name,
 		return malformed(
 		    r, request_fail(r, TALLY_EINVAL, "unknown header %.*s",
 			   (int)MIN(name.len, 64), (const char *)name.p));
+	/* Ignoring it would drop an older client's fence or identity. */
+	if (starts_with(name, "Tally-"))
+		return malformed(r,
+		    request_fail(r, TALLY_EINVAL,
+			"header %.*s now begins with X-; upgrade this client",
+			(int)MIN(name.len, 64), (const char *)name.p));
 	if (id == HEADERS)
 		return 0;
 	if (*seen & 1U << id)

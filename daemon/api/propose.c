@@ -507,7 +507,6 @@ static struct history_claim mount_user(const struct request *r)
 
 static void add_claim(struct request *r, struct cmd_caller *caller)
 {
-	/* A mount of release 0.12.0 sends no Tally-User. */
 	const struct history_claim claim =
 	    r->headers.user.is_set ? r->headers.user : mount_user(r);
 	struct tally_buf node = tally_buf(UINT8_MAX);

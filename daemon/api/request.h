@@ -34,7 +34,7 @@ struct request_headers {
 	struct tally_bytes reader; /* a uid, only for the audit trail */
 	struct tally_bytes tenant;
 	struct tally_bytes idempotency_key;
-	struct history_claim user; /* Tally-User */
+	struct history_claim user; /* X-Tally-User */
 	struct tally_bytes range;
 	struct tally_bytes if_range;
 	struct cmd_fence fence;

@@ -158,10 +158,10 @@ static void client_put_user(
 	char name[CLIENT_USER_MAX];
 
 	/* The program has named one with tally_call_header. */
-	if (call->headers && strcasestr(call->headers, "Tally-User:"))
+	if (call->headers && strcasestr(call->headers, "X-Tally-User:"))
 		return;
 	tally_lookup_user(uid, name);
-	tally_buf_printf(b, "Tally-User: %" PRIu32 ":%s\r\n", uid, name);
+	tally_buf_printf(b, "X-Tally-User: %" PRIu32 ":%s\r\n", uid, name);
 }
 
 static int client_put_head(struct client_run *r)
@@ -204,16 +204,16 @@ static int client_put_head(struct client_run *r)
 		    "character in a header");
 	/* On the socket, the kernel tells the daemon who we are. */
 	if (r->key && !r->source->path && !call->caller)
-		tally_buf_printf(b, "Tally-Owner: %u:%u\r\n",
+		tally_buf_printf(b, "X-Tally-Owner: %u:%u\r\n",
 		    (unsigned)geteuid(), (unsigned)getegid());
 	if (r->key && !call->is_read)
 		client_put_user(call, b);
 	if (r->key && call->caller)
 		tally_buf_printf(
-		    b, "Tally-Key-Holder: %u\r\n", (unsigned)geteuid());
+		    b, "X-Tally-Key-Holder: %u\r\n", (unsigned)geteuid());
 	if (call->job_fence)
 		tally_buf_printf(
-		    b, "Tally-Job-Fence: %" PRIu64 "\r\n", call->job_fence);
+		    b, "X-Tally-Job-Fence: %" PRIu64 "\r\n", call->job_fence);
 	if (call->headers)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)

@@ -119,7 +119,7 @@ struct tally_request {
 	/* "SESSION[:INO[:NUMBER]]", or NULL. The write is refused unless that
 	 * lock is still held when the write is applied. */
 	const char *fence;
-	uint64_t job_fence; /* the session for Tally-Job-Fence, or 0 */
+	uint64_t job_fence; /* the session for X-Tally-Job-Fence, or 0 */
 	/* "UID:GID[:GROUP,...]", or NULL. The request is limited to the rights
 	 * of this local user. */
 	const char *caller;

@@ -90,7 +90,7 @@ static void *lookup_main(void *arg)
 	return NULL;
 }
 
-/* Report whether the header Tally-User can carry a name. */
+/* Report whether the header X-Tally-User can carry a name. */
 static bool is_valid_user(const char *name)
 {
 	for (const char *p = name; *p; p++)

@@ -266,7 +266,8 @@ int tally_lookup_first(
 
 enum { CLIENT_USER_MAX = 64 }; /* bytes, with the NUL */
 /* Get the name of a user of this host, or "" if it is unknown or unfit for
- * Tally-User. Waits only during the first second of the user's first lookup. */
+ * X-Tally-User. Waits only during the first second of the user's first lookup.
+ */
 void tally_lookup_user(uint32_t uid, char out[CLIENT_USER_MAX]);
 
 /* Get the addresses of a TCP source. Return 0, TALLY_ECONN if it has none,

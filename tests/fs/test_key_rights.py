@@ -20,9 +20,9 @@ from tallytest.mount import Mount, allow_mounts_by_users, tls_cluster
 pytestmark = pytest.mark.root
 APP, GUEST, BACKUP_GROUP = 1234, 65534, 4242  # fusermount3 needs a user with a name
 # No header may widen the rights of a key.
-CLAIMS = [{}, {"X_Tally_Caller": "0:0", "X_Tally_Modes": "checked"}, {"Tally_Owner": "0:0"},
+CLAIMS = [{}, {"X_Tally_Caller": "0:0", "X_Tally_Modes": "checked"}, {"X_Tally_Owner": "0:0"},
           {"X_Tally_Caller": f"{APP}:0:0", "X_Tally_Modes": "checked"},
-          {"X_Tally_Caller": "7:0:0", "Tally_Key_Holder": 7}]
+          {"X_Tally_Caller": "7:0:0", "X_Tally_Key_Holder": 7}]
 
 
 def new_backup_key(sandbox):

@@ -114,7 +114,7 @@ def test_other_clients_name_their_user(host):
 
 def test_user_is_only_a_claim(host):
     def write(user, key, **options):
-        with host.node.client(Tally_User=user, **{"Authorization": key} if key else {}) as client:
+        with host.node.client(X_Tally_User=user, **{"Authorization": key} if key else {}) as client:
             client.post("set", {"key": "claim", "value": "1"}, **options)
 
     key = host.node.create_key()

@@ -114,7 +114,7 @@ test_set_id_files_and_devices_are_refused() {
 	for confined in "$shop" "$app"; do
 		expect 200 "$confined" 'fs/write?path=app/own&perm=6755&uid=65534&gid=65534' -d x
 		expect 403 "$confined" 'fs/write?path=app/f&perm=4755' -d x
-		expect 403 "$confined" 'fs/write?path=app/f&perm=4755' -d x -H 'Tally-Owner: 7:7'
+		expect 403 "$confined" 'fs/write?path=app/f&perm=4755' -d x -H 'X-Tally-Owner: 7:7'
 		expect 403 "$confined" 'fs/write?path=app/f&perm=4755&uid=0' -d x
 		expect 403 "$confined" 'fs/write?path=app/f&perm=2755&gid=0' -d x
 		expect 403 "$confined" 'fs/write?path=app/f&perm=4755' -d x -H 'X-Tally-Caller: 7:7'

@@ -392,7 +392,7 @@ def test_a_user_without_a_daemon_finds_the_socket_of_the_system(sandbox, node):
     assert result.status != 0 and str(own) in result.err, "the user's own socket was passed over"
 
 
-@pytest.mark.parametrize("header", ["X_Tally_Caller", "Tally_Owner"])
+@pytest.mark.parametrize("header", ["X_Tally_Caller", "X_Tally_Owner"])
 @pytest.mark.parametrize("prefix", ["up/", "up/app/", "up/app"])
 def test_a_keys_user_owns_new_parents_and_inherits_the_group(sandbox, prefix, header):
     node = Node(sandbox, "node", "--listen-private", "127.0.0.1:0").start()

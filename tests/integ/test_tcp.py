@@ -55,6 +55,13 @@ def test_no_header_makes_an_anonymous_client_root(sandbox):
     anonymous.post("fs/setattr?path=mine&uid=0", fails=403)
 
 
+@pytest.mark.parametrize("name", ["Job-Fence", "Key-Holder", "Owner", "User"])
+def test_a_header_without_its_prefix_is_not_ignored(api, name):
+    result = api.post("set", {"key": "a", "value": "1"}, fails=400, **{f"Tally-{name}": "7"})
+    assert "upgrade this client" in result["error"]
+    api.get("get?key=a", fails=404)
+
+
 @pytest.mark.root
 @pytest.mark.parametrize("role", ["readwrite", "admin"])
 def test_no_entry_of_an_api_key_belongs_to_nobody(sandbox, role):
@@ -66,9 +73,9 @@ def test_no_entry_of_an_api_key_belongs_to_nobody(sandbox, role):
     key = node.create_key("--role", role)
     bearer = {"Authorization": f"Bearer {key}"}
     client.post("fs/mkdir?path=unnamed", **bearer)
-    client.post("fs/mkdir?path=named&uid=7", Tally_Owner="5:6", **bearer)
-    client.post("fs/mkdir?path=bad", Tally_Owner="5", fails=400, **bearer)
-    client.post("fs/mkdir?path=anonymous", Tally_Owner="0:0", fails=403)
+    client.post("fs/mkdir?path=named&uid=7", X_Tally_Owner="5:6", **bearer)
+    client.post("fs/mkdir?path=bad", X_Tally_Owner="5", fails=400, **bearer)
+    client.post("fs/mkdir?path=anonymous", X_Tally_Owner="0:0", fails=403)
     assert (owner("unnamed"), owner("named")) == ((0, 0), (7, 6))
 
     sandbox.dir.chmod(0o755)

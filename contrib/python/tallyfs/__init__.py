@@ -248,8 +248,8 @@ def _user_header(uid: int) -> str:
     with contextlib.suppress(KeyError):
         name = pwd.getpwuid(uid).pw_name
         if name.isprintable() and re.fullmatch(b"[^:/]{1,63}", name.encode()):
-            return f"Tally-User: {uid}:{name}\r\n"
-    return f"Tally-User: {uid}\r\n"
+            return f"X-Tally-User: {uid}:{name}\r\n"
+    return f"X-Tally-User: {uid}\r\n"
 
 
 def _keep_alive(connection: socket.socket) -> None:
@@ -892,7 +892,7 @@ class _Cluster:
         if key and request.is_write:
             head += _user_header(os.geteuid())
         if key and node.scheme:
-            head += f"Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
+            head += f"X-Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
         with self.mutex:
             if node.instance:
                 head += f"X-Tally-Seen: {node.instance} {node.revision}\r\n"

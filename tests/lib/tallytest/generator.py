@@ -326,7 +326,7 @@ class Generator:
             "blob_retain.body": self.hashes, "have": self.hashes,
             "revisions": lambda: self.numbers("-", "revision", "revision"),
             "X-Tally-Fence": lambda: self.numbers(":", "session", "ino", "fence"),
-            "Tally-Job-Fence": lambda: str(self.number("session")),
+            "X-Tally-Job-Fence": lambda: str(self.number("session")),
             "If-Match": lambda: str(self.number("revision")),
             "If-None-Match": lambda: self.random.choice(("*", str(self.number("revision")))),
             "Idempotency-Key": lambda: self.random.choice("ijk"),

@@ -104,7 +104,7 @@ START_TEST(request_has_the_given_headers)
 	    "POST /w?a=1 HTTP/1.1\r\nHost: tally\r\n"
 	    "X-Tally-Tenant: shop\r\nAuthorization: Bearer tally_abc\r\n"
 	    "Content-Type: text/plain\r\nIf-Match: \"4\"\r\n"
-	    "Tally-User: %u:%s\r\nContent-Length: 2\r\n\r\n",
+	    "X-Tally-User: %u:%s\r\nContent-Length: 2\r\n\r\n",
 	    (unsigned)geteuid(), user ? user->pw_name : "");
 	ck_assert_str_eq(fake_request(f, 0), head);
 	ck_assert_int_eq(tally_do(client,
