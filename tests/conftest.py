@@ -4,6 +4,7 @@ import itertools
 import os
 import resource
 import signal
+import sys
 
 import pytest
 
@@ -14,6 +15,12 @@ SKIPPED = 77
 SIGNALS = signal.SIGHUP, signal.SIGINT, signal.SIGTERM
 numbers = itertools.count(1)
 skips = []
+
+
+def pytest_collection_finish():
+    """Do for the Python module what TEST_TALLY_IN_ORDER does for the test builds."""
+    if "tallyfs" in sys.modules:
+        sys.modules["tallyfs"]._shuffle = list
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@ TEST_EXTENSIONS = .sh .py
 SH_LOG_COMPILER = $(SHELL)
 PY_LOG_COMPILER = $(srcdir)/tests/lib/pytest
 AM_TESTS_ENVIRONMENT = . ./tests/integ/env.sh;
+check_DATA += tests/integ/env.sh
 dist_check_SCRIPTS += \
 	tests/guides/aegiskv.sh \
 	tests/guides/deed.sh \
@@ -159,6 +160,7 @@ dist_check_SCRIPTS += \
 	tests/lint/includes.sh \
 	tests/lint/libraft.sh \
 	tests/lint/man.sh \
+	tests/lint/released.sh \
 	tests/lint/routes.sh \
 	tests/lint/python.sh \
 	tests/lint/shell.sh \

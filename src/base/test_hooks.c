@@ -15,3 +15,16 @@ bool tally_wait_is_forced(void)
 {
 	return false;
 }
+
+bool tally_order_is_forced(void)
+{
+	return false;
+}
+
+void tally_report_malformed(
+    const char *method, const char *target, const char *error)
+{
+	(void)method;
+	(void)target;
+	(void)error;
+}

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/backoff.h"
+#include "base/test_hooks.h"
 
 /* The least time that is left for the response to a repeated write, unless that
  * is more than half of the request's timeout. */
@@ -742,21 +743,6 @@ static int client_loop(struct client_run *r)
 	}
 }
 
-/* Append a line to the file that tests/run examines after each test, since the
- * caller may hide the failure behind a fallback. */
-static void client_record_malformed(const struct client_run *r)
-{
-	const char *path = secure_getenv("TEST_TALLY_MALFORMED");
-	const char *target = r->call->target;
-	FILE *file = path && *path ? fopen(path, "ae") : NULL;
-
-	if (!file)
-		return;
-	(void)fprintf(file, "malformed request: %s %.*s: %s\n", r->call->method,
-	    (int)strcspn(target, "?"), target, r->a->error.text);
-	(void)fclose(file);
-}
-
 /* Like client_loop, but continue the attempts of earlier calls. */
 static int client_resume(struct client_run *r, struct tally_attempts *earlier)
 {
@@ -821,7 +807,8 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	if (call->has_user_syntax)
 		a->is_malformed = false;
 	if (a->is_malformed)
-		client_record_malformed(&r);
+		tally_report_malformed(
+		    call->method, call->target, a->error.text);
 	tally_buf_fini(&r.head);
 	return err;
 }

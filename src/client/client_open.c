@@ -14,6 +14,7 @@
 
 #include "base/mem.h"
 #include "base/redact.h"
+#include "base/test_hooks.h"
 #include "wire/path.h"
 
 #define SYSTEM_SOCKET "/run" CLIENT_SOCKET
@@ -47,8 +48,7 @@ static int open_sources(
 	    source && *source ? tally_strdup(source) : tally_default_source();
 	err = tally_sources_parse(list, &t->sources, &t->n_sources, msg);
 	free(list);
-	/* Most tests need to know which node a client uses. */
-	if (!err && !secure_getenv("TEST_TALLY_IN_ORDER"))
+	if (!err && !tally_order_is_forced())
 		tally_sources_shuffle(t->sources, t->n_sources);
 	return err;
 }

@@ -86,12 +86,8 @@ static bool may_exist(const char *path)
 
 static char *file_find(void)
 {
-	char *own;
+	char *own = own_path();
 
-	/* Tests must not reach the real cluster of a developer. */
-	if (env_value("TEST_TALLY_NO_CONF"))
-		return NULL;
-	own = own_path();
 	if (own && may_exist(own))
 		return own;
 	free(own);

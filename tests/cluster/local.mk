@@ -5,7 +5,7 @@ dist_check_SCRIPTS += %D%/chaos.sh %D%/intruder.sh %D%/ipv6.sh %D%/restart_all.s
 EXTRA_DIST += %D%/network_client.py %D%/network_site.py %D%/undo_checks.py %D%/undo_client.py \
 	%D%/undo_model.py %D%/undo_writes.py
 check_tools += %D%/history %D%/lincheck %D%/network_client %D%/wire
-tests_cluster_network_client_SOURCES = %D%/network_client.c \
+tests_cluster_network_client_SOURCES = %D%/network_client.c tests/lib/hooks.c \
 	src/libtally/handle.c src/libtally/lease.c src/libtally/request.c
 tests_cluster_network_client_LDADD = $(LIBTALLY)
 tests_cluster_history_SOURCES = %D%/history.c %D%/history.h %D%/history_call.c %D%/history_ops.c \

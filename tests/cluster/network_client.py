@@ -10,6 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import tallyfs
 
 LARGE, FORKS, THREADS, CHILD_LIMIT_S = 1000000, 100, 3, 60
+if "TEST_TALLY_IN_ORDER" in os.environ:
+    tallyfs._shuffle = list
 db = tallyfs.Client(timeout=int(sys.argv[1]))
 
 

@@ -81,7 +81,7 @@ CASES = {
     "broken link": Case(error="home/.config", prepare="ln -s absent .config/tally/client.conf"),
     "nothing": Case(error=NO_NODE, host=None),
     "node": Case("default", host=None, prepare="ln -s {socket} /run/tally/tally.sock"),
-    "test suite": Case(error=NO_NODE, own=OWN, env={"TEST_TALLY_NO_CONF": "1"}),
+    "test suite": Case(error=NO_NODE, own=OWN, env={"XDG_CONFIG_HOME": os.environ["XDG_CONFIG_HOME"]}),
 
     "subset": Case("host", options={"source": "{url}/"}),
     "bare address": Case("host", host=HOST + "TALLY_URL={dead},127.0.0.1:{port}",
@@ -135,7 +135,7 @@ class Host:
         sandbox.write("a $b#.key", self.secret)
         sandbox.write("own.key", node.create_key("-t", "own"), 0o644)
         self.dir.chmod(0o755)
-        for name in "tally", "tallyfs", "libtally.so.0.0.0":
+        for name in "tests/bin/tally", "tests/bin/tallyfs", "libtally.so.0.0.0":
             shutil.copy(BUILD / name, self.dir)
         shutil.copytree(SOURCE / "contrib/python/tallyfs", self.dir / "python/tallyfs")
         shutil.copy(SOURCE / "tests/fs/conf_client.py", self.dir / "python")
@@ -169,8 +169,8 @@ class Host:
             if text is not None:
                 path.write_text(self.expand(text))
         run("sh", "-ec", self.expand(case.prepare), cwd=self.home)
-        env = {"TEST_TALLY_NO_CONF": None, "XDG_CONFIG_HOME": None, "XDG_RUNTIME_DIR": None,
-               "TALLY_CA": None, "HOME": self.home}
+        env = {"XDG_CONFIG_HOME": None, "XDG_RUNTIME_DIR": None, "TALLY_CA": None,
+               "HOME": self.home}
         return {"cwd": self.home, "env": env | {k: self.expand(v) for k, v in case.env.items()}}
 
     def command(self, client, options, timeout_s=DEADLINE_S):
@@ -285,8 +285,7 @@ def test_a_set_id_program_ignores_the_user(host):
     run(*os.environ["CC"].split(), source, f"-I{SOURCE}/src/libtally", host.dir / "libtally.so.0",
         f"-Wl,-rpath,{host.dir}", "-o", "/run/setid")
     os.chmod("/run/setid", 0o4755)
-    context = host.prepare(Case(own=OWN, env={
-        "TALLY_SOCKET": "{socket}", "TALLY_CA": "/absent", "TEST_TALLY_NO_CONF": "1"}))
+    context = host.prepare(Case(own=OWN, env={"TALLY_SOCKET": "{socket}", "TALLY_CA": "/absent"}))
     assert run(*AS_USER, "/run/setid", **context).out == "host\n"
 
 

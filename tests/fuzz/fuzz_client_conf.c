@@ -25,8 +25,8 @@ static void remove_home(void)
 
 static void create_home(void)
 {
-	static const char *const hidden[] = {"TEST_TALLY_NO_CONF", "TALLY_URL",
-	    "TALLY_SOCKET", "TALLY_KEY", "TALLY_CA", "TALLY_TENANT", NULL};
+	static const char *const hidden[] = {"TALLY_URL", "TALLY_SOCKET",
+	    "TALLY_KEY", "TALLY_CA", "TALLY_TENANT", NULL};
 
 	tally_assert(mkdtemp(home));
 	home_fd = open(home, O_RDONLY);

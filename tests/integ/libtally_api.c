@@ -170,8 +170,6 @@ static void test_calls(void)
 	CHECK(!tally_call_run(call));
 	CHECK(equals(tally_call_response(call, &len), "7") && len == 1);
 	CHECK(!tally_call_stream(call, on_data, text) && equals(text, "7"));
-	/* This last request of the program is malformed on purpose. */
-	CHECK(!unsetenv("TEST_TALLY_MALFORMED"));
 	tally_call_arg(call, "colour", "red");
 	CHECK(tally_call_run(call) == TALLY_EINVAL);
 	CHECK(strstr(tally_last_error(), "colour") != NULL);

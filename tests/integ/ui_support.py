@@ -96,7 +96,8 @@ def chromium(module_sandbox):
         "download.default_directory": f"{directory}/downloads",
         "profile.default_content_setting_values.automatic_downloads": 1})
     service = Service(shutil.which("chromedriver"),
-                      env={**os.environ, "HOME": str(directory), "TMPDIR": str(directory)})
+                      env={**os.environ, "HOME": str(directory), "TMPDIR": str(directory),
+                           "XDG_CONFIG_HOME": str(directory)})
     with webdriver.Chrome(service=service, options=options) as browser:
         yield Page(browser, directory / "downloads")
 

@@ -6,6 +6,7 @@
 #include "base/test_hooks.h"
 
 #include <sodium.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,4 +23,23 @@ bool tally_wait_is_forced(void)
 	const char *percent = getenv("TEST_FORCED_WAITS");
 
 	return percent && randombytes_uniform(100) < strtoul(percent, NULL, 10);
+}
+
+bool tally_order_is_forced(void)
+{
+	return getenv("TEST_TALLY_IN_ORDER") != NULL;
+}
+
+/* tests/run examines this file after each test. */
+void tally_report_malformed(
+    const char *method, const char *target, const char *error)
+{
+	const char *path = getenv("TEST_TALLY_MALFORMED");
+	FILE *file = path && *path ? fopen(path, "ae") : NULL;
+
+	if (!file)
+		return;
+	(void)fprintf(file, "malformed request: %s %.*s: %s\n", method,
+	    (int)strcspn(target, "?"), target, error);
+	(void)fclose(file);
 }

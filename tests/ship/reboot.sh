@@ -92,9 +92,6 @@ eventually is_redundant on db1 tally
 step "a node and another host mount it"
 create_client
 serve_ssh db1
-# Every mount must begin with the node that will hang.
-echo DefaultEnvironment=TEST_TALLY_IN_ORDER=1 >>"$work/ops/root/etc/systemd/system.conf"
-on ops systemctl daemon-reexec
 documented db3 mount
 on db3 mkdir /srv/other
 on db3 systemctl enable --now tallyfs@srv-other
@@ -115,10 +112,8 @@ check_order ops network-online.target srv-other.mount tallyfs@srv-tally
 
 step "a mount from fstab logs to the journal"
 on ops journalctl -q -b -t tallyfs -p info..info --facility daemon | grep 'mounted.*/srv/other'
-pid=$(on ops head -n 1 /sys/fs/cgroup/system.slice/srv-other.mount/cgroup.procs)
-on ops grep -q TEST_TALLY_IN_ORDER=1 "/proc/$pid/environ"
 
-step "the host reboots while its first node hangs"
+step "the host reboots while a node hangs"
 eventually is_redundant on db1 tally
 # The watchdog would end the hang.
 on db1 systemctl service-watchdogs no

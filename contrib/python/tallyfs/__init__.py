@@ -463,8 +463,6 @@ def _parse_nodes(text: str) -> list[_Node]:
 
 def _shuffle(nodes: list[_Node]) -> list[_Node]:
     """Put the URLs in a random order. Sockets retain their places."""
-    if "TEST_TALLY_IN_ORDER" in os.environ:  # most tests need to know which node is used
-        return nodes
     urls = [node for node in nodes if node.scheme]
     _random.shuffle(urls)
     return [urls.pop() if node.scheme else node for node in nodes]
@@ -1080,8 +1078,6 @@ def _is_trusted_home(directory: str) -> bool:
 
 
 def _find_conf() -> str:
-    if os.environ.get("TEST_TALLY_NO_CONF"):
-        return ""
     directory, below = os.environ.get("XDG_CONFIG_HOME", ""), ""
     if not os.path.isabs(directory):
         directory, below = os.environ.get("HOME", ""), "/.config"
