@@ -13,7 +13,7 @@
 enum { LOCK_GRACE_MS = 2000 };
 
 /* For an API key, the daemon needs the file's path to check the tenant and the
- * prefix. "at" yields the present one; otherwise it searches for the last. */
+ * prefix. "at" yields the present one; a removal records the last. */
 static void lock_target(struct remote_target *t, const char *op_name,
     const struct remote_lock *l, bool by_path)
 {

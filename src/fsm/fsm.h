@@ -125,6 +125,9 @@ struct fsm_change {
 	int64_t time_ns;
 	struct tally_bytes path;
 	struct tally_bytes from; /* RENAME */
+	/* For the removal of a file: its u16 mode, u32 uid and u32 gid, and
+	 * then those of the directories above it that not all may search. */
+	struct tally_bytes modes;
 };
 
 enum { FSM_CHANGE_KEY_LEN = 12 }; /* be64 revision, be32 number */

@@ -444,59 +444,6 @@ static int query_changes_walk(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-static int compare_change_inodes(const void *a, const void *b)
-{
-	const uint64_t x = (*(const struct fsm_change *const *)a)->ino;
-	const uint64_t y = (*(const struct fsm_change *const *)b)->ino;
-
-	return (x > y) - (x < y);
-}
-
-/* Copy c to the sorted changes that still lack it, and return their number. */
-static size_t fill_changes(
-    struct fsm_change **changes, size_t count, const struct fsm_change *c)
-{
-	struct fsm_change **at = bsearch(
-	    &c, changes, count, sizeof(*changes), compare_change_inodes);
-	size_t filled = 0;
-
-	if (!at || (*at)->revision)
-		return 0;
-	while (at > changes && at[-1]->ino == c->ino)
-		at--;
-	for (; at < changes + count && (*at)->ino == c->ino; at++) {
-		**at = *c;
-		filled++;
-	}
-	return filled;
-}
-
-int query_last_changes(struct store_txn *t, struct fsm_change **changes,
-    size_t count, uint64_t max)
-{
-	struct store_iter *it;
-	size_t found = 0;
-	int err = store_iter_open(t, STORE_CHANGE, &it);
-
-	if (err)
-		return err;
-	qsort(changes, count, sizeof(*changes), compare_change_inodes);
-	while (!err && found < count) {
-		struct tally_bytes key, value;
-		struct fsm_change c;
-
-		err = store_iter_prev(it, &key, &value);
-		if (!err && max-- == 0)
-			err = TALLY_ERANGE;
-		if (!err)
-			err = fsm_change_decode(key, value, &c);
-		if (!err)
-			found += fill_changes(changes, count, &c);
-	}
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
 int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
     query_change_fn on_change, void *arg)
 {

@@ -86,7 +86,8 @@ int query_access_listed(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     size_t named) TALLY_MUST_CHECK;
 /* Check that the caller could open an inode of the tenant, in any namespace,
- * with at least one of the rights in want. An unlinked inode passes. */
+ * with at least one of the rights in want. A removed file has the modes of
+ * query_removal, and passes without them. */
 int query_access_ino(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, uint64_t ino,
     unsigned want) TALLY_MUST_CHECK;
@@ -112,12 +113,10 @@ typedef int (*query_change_fn)(const struct fsm_change *c, void *arg);
  * discarded; *out_oldest is the oldest retained revision. */
 int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
     query_change_fn on_change, void *arg) TALLY_MUST_CHECK;
-/* Find the newest retained changes of several inodes in one pass. On entry,
- * each change is zero except for ino, which need not be unique. Its revision
- * remains 0 if there is no change; otherwise its paths point into t. The array
- * is reordered. Returns TALLY_ERANGE if more than max must be examined. */
-int query_last_changes(struct store_txn *t, struct fsm_change **changes,
-    size_t count, uint64_t max) TALLY_MUST_CHECK;
+/* Get the change that last removed a name of the tenant's file ino, in any
+ * namespace. Returns TALLY_ENOTFOUND if the feed no longer has it. */
+int query_removal(struct store_txn *t, const struct query_scope *s,
+    uint64_t ino, struct fsm_change *out) TALLY_MUST_CHECK;
 /* A topic of events, positions as in topic.h. */
 struct query_topic {
 	uint64_t begin;  /* start of the oldest retained event */

@@ -162,6 +162,21 @@ static int jump_feed(struct store_txn *t)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Clear the index of removed files, which refers to the change feed. */
+static int jump_removed(struct store_txn *t)
+{
+	static const uint8_t tag = ENTRY_REMOVED_TAG;
+	const struct tally_bytes prefix = {&tag, 1};
+	struct tally_bytes key, value;
+	struct store_iter *it;
+	int err = store_iter_start(t, STORE_USAGE, prefix, &it, &key, &value);
+
+	while (!err && !(err = store_iter_del(it)))
+		err = store_iter_seek(it, prefix, &key, &value);
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 /* Mark the skipped revisions, whose states the history does not have. It has
  * space for one such range, so it begins anew after an earlier one. */
 static int jump_history(struct store_txn *t, uint64_t from)
@@ -216,6 +231,8 @@ int store_revision_jump(struct store_txn **t, struct store *parts)
 		err = jump_history(*t, from);
 	if (!err)
 		err = store_end_ancestry(*t, from);
+	if (!err)
+		err = jump_removed(*t);
 	return err ? err : jump_feed(*t);
 }
 

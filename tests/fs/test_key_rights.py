@@ -272,7 +272,7 @@ def test_a_hash_grants_nothing_to_a_key_with_other_rights(site, writer, reader):
         second.post("blob/retain", bytes.fromhex(digest), fails="EACCES")
 
 
-@pytest.mark.parametrize("change", ["chmod 600 locked", "mv private locked"])
+@pytest.mark.parametrize("change", ["chmod 600 locked", "chmod 600 locked; mv private locked"])
 def test_a_refused_lock_leaves_the_earlier_one(sandbox, site, change):
     host = Host(sandbox, site, "--owner", str(APP))
     for name, mode in ("locked", "644"), ("private", "600"):
@@ -280,7 +280,8 @@ def test_a_refused_lock_leaves_the_earlier_one(sandbox, site, change):
         host.node.tally("chmod", mode, name)
     with opened(f"{host.mount}/keys/locked", os.O_RDONLY) as fd:
         fcntl.lockf(fd, fcntl.LOCK_SH, 1)
-        host.node.tally(*change.split())
+        for command in change.split(";"):
+            host.node.tally(*command.split())
         pytest.raises(OSError, fcntl.lockf, fd, fcntl.LOCK_SH | fcntl.LOCK_NB, 2)
         assert "lock lost" not in host.mount.log()
 

@@ -121,8 +121,9 @@ static void fuzz_change(struct tally_bytes in)
 	in.p += key.len;
 	in.len -= key.len;
 	if (fsm_change_decode(key, in, &c) == 0)
-		tally_assert(fsm_change_name(c.kind)[0] != '\0' &&
-			     c.path.len + c.from.len + 36 == in.len);
+		tally_assert(
+		    fsm_change_name(c.kind)[0] != '\0' &&
+		    c.path.len + c.from.len + c.modes.len + 36 == in.len);
 }
 
 static void fuzz_same(struct tally_buf *b, struct tally_bytes in)

@@ -149,11 +149,13 @@ def test_a_client_reaches_only_its_own_removed_files(sandbox, kind):
         ("default", "app/g", "link app/g g; delete app/g", ["user"]),
         ("default", "app/h/i", "mv app/h h; delete h/i", ["user"]),
         ("default", "app/j/k", "chown 0 app/j; chmod 700 app/j; delete app/j/k", ["key"]),
-        ("default", "app/l", "set new x; chmod 600 new; mv new app/l", ["key"]),
-        ("default", "app/m", "set new x; chmod 604 new; mv new app/m", everyone),
-        ("default", "app/n", "set new x; chmod 602 new; mv new app/n", everyone),
-        ("default", "app/o/p", "delete app/o/p; set new x; mv new app/o", everyone),
-        ("default", "app/q/r", "chown 0 app/q; chmod 600 app/q/r; delete app/q/r", ["key"]),
+        # Neither a replacement nor the right to create one counts.
+        ("default", "app/l", "set new x; chmod 600 new; mv new app/l", everyone),
+        ("default", "app/m", "chmod 600 app/m; set new x; mv new app/m", ["key"]),
+        ("default", "app/n", "chmod 600 app/n; delete app/n", ["key"]),
+        ("default", "app/o", "chmod 602 app/o; delete app/o", everyone),
+        ("default", "app/p/q", "chown 0 app/p; delete app/p/q", everyone),
+        ("default", "app/r/s/t", "chown 0 app/r; chmod 700 app/r; delete -ry app/r", ["key"]),
     ]
     if kind == "user":
         sandbox.dir.chmod(0o711)
@@ -174,34 +176,3 @@ def test_a_client_reaches_only_its_own_removed_files(sandbox, kind):
             if kind not in allowed:  # An expired grant does not say whose it was.
                 response = client.request("POST", f"fs/lock?session={session}&ino={ino}&reclaim=1")
                 assert response.json["code"] == refusal, name
-
-
-@pytest.mark.parametrize("kind", ["key", pytest.param("user", marks=pytest.mark.root)])
-def test_no_request_is_left_out_of_the_search_for_files_removed_long_ago(sandbox, kind):
-    """Otherwise one client could keep another from reclaiming its lock."""
-    node = Node(sandbox, "keyed", "--listen-public", f"127.0.0.1:{sandbox.free_port()}",
-                config={"socket_mode": "0666"}).start()
-    sandbox.dir.chmod(0o711)
-    node.api.post("fs/mkdir", {"path": "app", "uid": 7})
-    node.api.post("fs/mkdir", {"path": "private"})
-    node.tally("chmod", 700, "private")
-    own, foreign = (node.api.post(f"fs/write?path={d}/f&excl=1")["ino"] for d in ("private", "app"))
-    for first, last in ("private/f", "app/g"), ("app/f", "private/g"):  # the last name counts
-        node.tally("mv", first, last)
-        node.tally("delete", last)
-    node.tally("load", input="".join(f'{{"key":"later/{n}","value":""}}\n' for n in range(2500)))
-    refusal = "TALLY_EPERM" if kind == "key" else "TALLY_ESTALE"
-    key = node.create_key("--prefix", "app/")
-    clients = [Client(node.url(), key=key) if kind == "key" else node.client(uid=7)
-               for _ in range(30)]
-    session = clients[0].post("lock/open", {"ttl": 300})["session"]
-    cases = [(99999999, refusal), (own, None), (foreign, refusal)] * 10
-    for method in "GET", "POST":
-        for client, (ino, _) in zip(clients, cases):
-            client.send(method, f"fs/lock?session={session}&ino={ino}")
-        for client, (_, code) in zip(clients, cases):
-            assert client.receive().json.get("code") == code
-    for client in clients:  # For the sanitizers: they leave during the pause between searches.
-        client.send("GET", f"fs/lock?ino={own}")
-        client.close()
-    node.stop()

@@ -263,6 +263,20 @@ static const char *audit_rollout(
 	return NULL;
 }
 
+static const char *audit_removed(
+    struct audit *a, struct tally_bytes key, struct tally_bytes change_key)
+{
+	struct tally_bytes value;
+	struct fsm_change c;
+
+	if (key.len != 9 ||
+	    store_get(a->txn, STORE_CHANGE, change_key, &value) ||
+	    fsm_change_decode(change_key, value, &c) || !c.modes.len ||
+	    c.ino != get_be64(key.p + 1))
+		return "a removed file is indexed without its change";
+	return NULL;
+}
+
 static const char *audit_usage(
     struct audit *a, struct tally_bytes key, struct tally_bytes value)
 {
@@ -273,6 +287,8 @@ static const char *audit_usage(
 			   value, &(struct lock_entry){0}, 1, &(uint32_t){0})
 			   ? "an expired grant is malformed"
 			   : NULL;
+	if (key.p[0] == ENTRY_REMOVED_TAG)
+		return audit_removed(a, key, value);
 	if (key.p[0] == 'q') /* where the expiry of reports continues */
 		return NULL;
 	if (key.p[0] == ROLLOUT_TAG)

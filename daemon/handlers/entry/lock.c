@@ -5,10 +5,8 @@
 
 #include "daemon/handlers/handlers.h"
 
-#include <stdlib.h>
 #include <sys/param.h>
 
-#include "base/mem.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/api/name.h"
@@ -19,18 +17,12 @@ enum {
 	WAIT_MAX_MS = 30000,
 	LIST_DEFAULT = 1000,
 	LIST_MAX = 10000,
-	SEARCH_SHORT_MAX = 2000, /* changes that any request may examine */
-	SEARCH_PAUSE_MS = 200,   /* between searches of the whole feed */
 };
 
 struct lock_state {
 	struct list all; /* struct lock_waiter */
 	unsigned count;
 	uint64_t lock_events; /* apply_view's counter at the last examination */
-
-	struct list searches; /* struct lock_search */
-	size_t search_count;
-	uv_timer_t search_timer; /* active until the pause is over */
 };
 
 /* Return the identity that owns the client's sessions. It is that of the
@@ -209,111 +201,6 @@ static bool must_check_inode(const struct request *r)
 	return r->client.has_key || request_checks_modes(r);
 }
 
-/* A search of the whole change feed delays all other requests, so the node
- * pauses between them. Each serves all requests that have arrived meanwhile, so
- * that no client can starve another. */
-struct lock_search {
-	struct list node;
-	struct request *request;
-	struct fsm_change last; /* the result; see query_last_changes */
-};
-
-static int search_feed(struct host *h, struct lock_state *s)
-{
-	struct fsm_change **wanted;
-	struct store_txn *t;
-	size_t count = 0;
-	int err = host_snapshot_latest(h, &t);
-
-	if (err)
-		return err;
-	wanted = tally_alloc(s->search_count * sizeof(*wanted));
-	list_each(i, &s->searches)
-	{
-		wanted[count++] = &list_of(i, struct lock_search, node)->last;
-	}
-	err = query_last_changes(t, wanted, count, UINT64_MAX);
-	free(wanted);
-	/* The first handler to run may release the snapshot. */
-	list_each(i, &s->searches)
-	{
-		struct lock_search *search =
-		    list_of(i, struct lock_search, node);
-
-		search->last.path =
-		    arena_copy(&search->request->arena, search->last.path);
-		search->last.from = tally_bytes(NULL, 0); /* unused */
-	}
-	return err;
-}
-
-static int resume_handler(struct lock_search *search)
-{
-	struct request *r = search->request;
-	int err;
-
-	if (http_req_is_over(r->http))
-		return 0;
-	err = request_open_view(r, apply_visible(r->host->parts.apply));
-	r->context = &search->last;
-	return err ? err : r->handler(r);
-}
-
-static void on_search_due(uv_timer_t *timer)
-{
-	struct host *h = timer->data;
-	struct lock_state *s = host_state(h, &lock_wait_service);
-	struct tally_errmsg msg = {""};
-	int err;
-
-	if (!s->search_count)
-		return;
-	err = host_check_readable(h, &msg);
-	if (!err)
-		err = search_feed(h, s);
-	uv_update_time(timer->loop);
-	(void)uv_timer_start(timer, on_search_due, SEARCH_PAUSE_MS, 0);
-	for (size_t left = s->search_count; left > 0; left--) {
-		struct lock_search *search =
-		    list_of(s->searches.next, struct lock_search, node);
-
-		list_del(&search->node);
-		s->search_count--;
-		search->request->msg = msg;
-		request_finish(
-		    search->request, err ? err : resume_handler(search));
-	}
-}
-
-/* Run the handler again after the next search, with the result as r->context.
- */
-static int queue_search(struct request *r)
-{
-	struct lock_state *s = host_state(r->host, &lock_wait_service);
-	struct lock_search *search = arena_alloc(&r->arena, sizeof(*search));
-
-	*search = (struct lock_search){
-	    .request = request_ref(r), .last.ino = r->args.common.ino};
-	list_add_tail(&s->searches, &search->node);
-	s->search_count++;
-	if (!uv_is_active((uv_handle_t *)&s->search_timer))
-		(void)uv_timer_start(&s->search_timer, on_search_due, 0, 0);
-	return 0;
-}
-
-static int find_last_change(
-    struct request *r, uint64_t ino, struct fsm_change *out)
-{
-	const struct fsm_change *searched = r->context;
-
-	if (searched) {
-		*out = *searched;
-		return 0;
-	}
-	*out = (struct fsm_change){.ino = ino};
-	return query_last_changes(r->view.txn, &out, 1, SEARCH_SHORT_MAX);
-}
-
 /* A mount returns ENOLCK for either. From fcntl(2), EACCES would mean that the
  * file is locked. */
 static int refuse_bare_inode(struct request *r)
@@ -326,42 +213,26 @@ static int refuse_bare_inode(struct request *r)
 	    "was removed recently; open the file again");
 }
 
-/* The mode of a removed file is unknown, so the client must be able to lock
- * its last name: to open the replacement, or to create one. */
-static int check_last_modes(struct request *r, struct tally_bytes path)
+/* Check that the client could have locked the file just before its removal. All
+ * refusals are alike, so that they do not reveal whether it existed. */
+static int check_removed(struct request *r, uint64_t ino)
 {
-	const struct cmd_caller *caller = &r->client.caller;
 	const struct view *v = &r->view;
-	int err = query_access(v->txn, &v->scope, caller, path, QUERY_READ);
-
-	if (err == TALLY_EACCES)
-		err =
-		    query_access(v->txn, &v->scope, caller, path, QUERY_WRITE);
-	if (err == TALLY_ENOTFOUND)
-		err = query_access_name(v->txn, &v->scope, caller, path);
-	return err == TALLY_EACCES ? refuse_bare_inode(r) : err;
-}
-
-/* Check that the last name of a removed file is within the client's reach. Only
- * the change feed still knows that name. */
-static int check_last_path(struct request *r, uint64_t ino)
-{
 	struct fsm_change last;
-	const int err = find_last_change(r, ino, &last);
+	int err = query_removal(v->txn, &v->scope, ino, &last);
 
 	if (err)
-		return err;
-	if (!last.revision || last.tenant != r->view.scope.tenant ||
-	    !tally_bytes_starts(last.path, r->client.caller.prefix))
+		return err == TALLY_ENOTFOUND ? refuse_bare_inode(r) : err;
+	if (!tally_bytes_starts(last.path, r->client.caller.prefix))
 		return refuse_bare_inode(r);
 	/* A mount names the namespace only if it has an API key. */
 	if (r->client.has_key && last.space != r->space)
 		return refuse_bare_inode(r);
-	r->view.scope.space = last.space;
-	return check_last_modes(r, last.path);
+	err = query_access_ino(v->txn, &v->scope, &r->client.caller, ino,
+	    QUERY_READ | QUERY_WRITE);
+	return err == TALLY_EACCES ? refuse_bare_inode(r) : err;
 }
 
-/* Returns TALLY_ERANGE if the request needs queue_search. */
 static int check_inode(struct request *r)
 {
 	const uint64_t ino = r->args.common.ino;
@@ -371,11 +242,9 @@ static int check_inode(struct request *r)
 	if (err)
 		return err;
 	if (!names.len)
-		return check_last_path(r, ino);
+		return check_removed(r, ino);
 	if (r->client.has_key)
 		return refuse_bare_inode(r);
-	/* The state machine checks this too, unless the file is removed first.
-	 */
 	return query_access_ino(r->view.txn, &r->view.scope, &r->client.caller,
 	    ino, QUERY_READ | QUERY_WRITE);
 }
@@ -399,8 +268,6 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 		if (r->view.barrier != OP_BARRIER_LOCKS)
 			return read_barrier_run(r, OP_BARRIER_LOCKS);
 		err = check_inode(r);
-		if (err == TALLY_ERANGE)
-			return queue_search(r);
 		/* The state machine has no path to compare with it. */
 		r->client.caller.prefix.len = 0;
 	}
@@ -635,8 +502,6 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 
 	if (!err && must_check_inode(r))
 		err = check_inode(r);
-	if (err == TALLY_ERANGE)
-		return queue_search(r);
 	if (!err && (a->has_path || r->args.common.at))
 		err = request_stat(r, &attr);
 	if (!err)
@@ -783,19 +648,8 @@ static void on_init(struct host *h, void *state)
 {
 	struct lock_state *s = state;
 
-	list_init(&s->all);
-	list_init(&s->searches);
-	(void)uv_timer_init(h->opts.loop, &s->search_timer);
-	s->search_timer.data = h;
-}
-
-static void on_close(struct host *h, void *state)
-{
-	struct lock_state *s = state;
-
 	(void)h;
-	for (struct list *i; (i = list_pop(&s->searches));)
-		request_unref(list_of(i, struct lock_search, node)->request);
+	list_init(&s->all);
 }
 
 const struct service lock_wait_service = {
@@ -803,8 +657,7 @@ const struct service lock_wait_service = {
     .init = on_init,
     .on = {[SERVICE_VISIBLE] = on_visible,
 	[SERVICE_SECOND] = on_second,
-	[SERVICE_DETACHED] = on_detached,
-	[SERVICE_CLOSE] = on_close},
+	[SERVICE_DETACHED] = on_detached},
 };
 
 /* API keys and ordinary users may wait only for their own sessions. */

@@ -150,17 +150,46 @@ int query_access_listed(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Check the modes that the file and its directories had at its removal. */
+static int access_removed(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, uint64_t ino, unsigned want)
+{
+	struct fsm_change last;
+	struct tally_reader r;
+	const int err = query_removal(t, s, ino, &last);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	for (r = tally_reader(last.modes.p, last.modes.len); r.left;
+	     want = QUERY_SEARCH) {
+		struct tally_attr a = {.mode = rd_le16(&r)};
+		bool is_granted = false;
+
+		a.uid = rd_le32(&r);
+		a.gid = rd_le32(&r);
+		for (unsigned one = QUERY_SEARCH; one <= QUERY_READ; one <<= 1)
+			if (want & one && !query_check_mode(caller, &a, one))
+				is_granted = true;
+		if (!is_granted)
+			return TALLY_EACCES;
+	}
+	return 0;
+}
+
 int query_access_ino(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, uint64_t ino, unsigned want)
 {
-	struct tally_bytes names = {NULL, 0}, key;
+	struct tally_bytes names, key;
 	struct query_scope in = *s;
-	int err = caller->flags & CMD_CALLER_CHECK_MODES
-		      ? query_names(t, ino, &names)
-		      : 0;
+	int err;
 
-	if (err || !names.len)
+	if (!(caller->flags & CMD_CALLER_CHECK_MODES))
+		return 0;
+	err = query_names(t, ino, &names);
+	if (err)
 		return err;
+	if (!names.len)
+		return access_removed(t, s, caller, ino, want);
 	if (get_be32(names.p + 1) != s->tenant)
 		return TALLY_EACCES;
 	in.space = (enum tally_space)names.p[0];

@@ -29,6 +29,7 @@ enum {
 	ENTRY_KEY_HEAD_LEN = 5, /* space, tenant */
 	ENTRY_KEY_MAX = ENTRY_KEY_HEAD_LEN + TALLY_PATH_MAX,
 	ENTRY_INODE_KEY_LEN = 8,
+	ENTRY_REMOVED_TAG = 'u', /* index of removed files in STORE_USAGE */
 };
 
 struct entry {

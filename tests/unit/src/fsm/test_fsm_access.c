@@ -187,6 +187,66 @@ START_TEST(retry_ignores_node_configuration)
 }
 END_TEST
 
+/* Lock a file as the user, by its number. */
+static int lock_bare(uint64_t ino)
+{
+	struct cmd op = tfsm_op(CMD_LOCK, "");
+
+	op.ino = ino;
+	op.lock.session.lease_ms = 15000;
+	op.lock.is_shared = true;
+	return run_as(user, op);
+}
+
+/* The audit finds an item of the index that outlives its change. */
+START_TEST(recovery_forgets_removed_files)
+{
+	for (int i = 0; i < 3; i++) {
+		(void)make(CMD_SET, "a", 0600);
+		ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "a"), 0);
+	}
+	ck_assert_int_eq(store_revision_jump_now(f.store), 0);
+}
+END_TEST
+
+START_TEST(too_many_distinct_directories_deny_a_removed_file)
+{
+	char path[32] = "d";
+
+	for (int depth = 0; depth < 9; depth++) {
+		uint64_t ino;
+
+		/* The first two are equal, and count once. */
+		(void)make(CMD_MKDIR, path, !depth || depth % 2 ? 0750 : 0710);
+		strcat(path, "/d");
+		ino = make(CMD_SET, path, 0644);
+		ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, path), 0);
+		ck_assert_int_eq(lock_bare(ino), depth < 8 ? 0 : TALLY_EACCES);
+	}
+}
+END_TEST
+
+START_TEST(only_the_newest_removal_ends_the_record)
+{
+	struct cmd link = tfsm_op_rename("a", "b");
+	const uint64_t ino = make(CMD_SET, "a", 0600);
+	const int64_t half_ms = FSM_CHANGE_AGE_MAX_S * 500LL + 1000;
+
+	link.type = CMD_LINK;
+	ck_assert_int_eq(tfsm_run(&f, &link), 0);
+	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "a"), 0);
+	tfsm_sleep_ms(&f, half_ms);
+	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "b"), 0);
+	for (int half = 0; half < 2; half++) {
+		tfsm_sleep_ms(&f, half_ms);
+		for (int i = 0; i < 3; i++)
+			ck_assert_int_eq(tfsm_set(&f, "other", "v"), 0);
+		/* The daemon refuses a file that has no record. */
+		ck_assert_int_eq(lock_bare(ino), half ? 0 : TALLY_EACCES);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {
@@ -199,6 +259,9 @@ int main(void)
 	    unprivileged_caller_cannot_forge_setid_files,
 	    only_root_creates_devices,
 	    retry_ignores_node_configuration,
+	    recovery_forgets_removed_files,
+	    too_many_distinct_directories_deny_a_removed_file,
+	    only_the_newest_removal_ends_the_record,
 	};
 
 	return RUN_TESTS_WITHIN("fsm_access", on_open, on_close, tests);

@@ -271,7 +271,10 @@ START_TEST(a_lock_needs_the_right_to_open_the_file)
 	ck_assert_int_eq(lock("", readable, POSIX | SHARED), 0);
 	ck_assert_int_eq(lock("readable", 0, 0), 0);
 	as_root(tfsm_op(CMD_DELETE, "secret"));
-	ck_assert_int_eq(lock("", secret, 0), 0);
+	ck_assert_int_eq(lock("", secret, 0), TALLY_EACCES);
+	as_root(tfsm_op(CMD_DELETE, "readable"));
+	ck_assert_int_eq(lock("", readable, POSIX), TALLY_EACCES);
+	ck_assert_int_eq(lock("", readable, POSIX | SHARED), 0);
 	ck_assert(f.r.succeeded);
 }
 END_TEST

@@ -466,6 +466,32 @@ START_TEST(a_change_record_is_as_documented)
 }
 END_TEST
 
+START_TEST(a_removal_records_the_modes)
+{
+	struct cmd dir = tfsm_op(CMD_MKDIR, "d"),
+		   file = tfsm_op(CMD_SET, "d/f");
+	struct tally_bytes value;
+	struct fsm_change c;
+
+	dir.mode = 0750;
+	dir.gid = file.uid = 7;
+	file.mode = 0640;
+	ck_assert_int_eq(tfsm_run(&f, &dir), 0);
+	ck_assert_int_eq(tfsm_run(&f, &file), 0);
+	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "d/f"), 0);
+	begin_read();
+	ck_assert_int_eq(query_removal(t, &scope, 17, &c), 0);
+	ck_assert_int_eq(
+	    store_get(t, STORE_CHANGE,
+		tally_bytes("\0\0\0\0\0\0\0\3\0\0\0\0", 12), &value),
+	    0);
+	run_golden("change-removal-1.bin", value.p, value.len);
+	/* A later tenant with the same ID. */
+	scope.created = c.revision + 1;
+	ck_assert_int_eq(query_removal(t, &scope, 17, &c), TALLY_ENOTFOUND);
+}
+END_TEST
+
 START_TEST(a_corrupt_change_record_is_refused)
 {
 	struct tally_bytes key, value;
@@ -576,7 +602,7 @@ int main(void)
 	    expired_entries_are_hidden_before_the_sweep, prefix_matches_bytes,
 	    prefix_scan_resumes_after_any_key, lists_of_random_trees_are_right,
 	    a_corrupt_tenant_or_usage_record_is_refused,
-	    a_change_record_is_as_documented,
+	    a_change_record_is_as_documented, a_removal_records_the_modes,
 	    a_corrupt_change_record_is_refused, changes_come_from_any_revision,
 	    trimmed_changes_are_out_of_range};
 
