@@ -31,6 +31,8 @@ TESTS = $(dist_check_SCRIPTS) $(check_PROGRAMS)
 include src/local.mk
 include src/client/local.mk
 include src/libtally/local.mk
+include src/python/local.mk
+include src/setup/local.mk
 if ENABLE_SERVER
 include daemon/local.mk
 endif

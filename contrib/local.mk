@@ -7,30 +7,25 @@ EXTRA_DIST += %D%/dev/coverage %D%/dev/coverage.ld %D%/dev/coverage_counters.c
 EXTRA_DIST += %D%/daily-check %D%/grafana/tallyfs.json
 EXTRA_DIST += %D%/prometheus/prometheus.yml %D%/prometheus/alerts.yml %D%/prometheus/alerts_test.yml
 EXTRA_DIST += %D%/nginx/tally.conf
-EXTRA_DIST += %D%/python/pyproject.toml %D%/python/tallyfs/__init__.py %D%/python/tallyfs/py.typed
 EXTRA_DIST += %D%/cron %D%/debian %D%/logrotate
 # Users create secrets in these two directories, so list their files.
 EXTRA_DIST += %D%/container/Containerfile %D%/container/compose.yaml .dockerignore
 EXTRA_DIST += %D%/kubernetes/kustomization.yaml %D%/kubernetes/statefulset.yaml
 EXTRA_DIST += %D%/kubernetes/services.yaml %D%/kubernetes/disruption-budget.yaml
-EXTRA_DIST += %D%/systemd/tallyd.env %D%/systemd/tally-drill.service.in
+EXTRA_DIST += %D%/systemd/tally-drill.service.in
 EXTRA_DIST += %D%/systemd/tally-mirror@.service.in %D%/kubernetes/mirror-sidecar.yaml
 if ENABLE_SERVER
 dist_bashcompletion_DATA += %D%/completion/tallyd
-dist_pkgdata_DATA = %D%/tally.yaml
 endif
 if INSTALL_UNITS
 systemdsystemunit_DATA = %D%/systemd/tally-mirror@.service
-dist_sbin_SCRIPTS =
 if ENABLE_FS
 systemdsystemunit_DATA += %D%/systemd/tallyfs@.service
-dist_sbin_SCRIPTS += %D%/tallyfs-setup
 endif
 if ENABLE_SERVER
 systemdsystemunit_DATA += %D%/systemd/tallyd.service %D%/systemd/tallyd@.service
 systemdsystemunit_DATA += %D%/systemd/tally-drill.service
 dist_systemdsystemunit_DATA = %D%/systemd/tally-drill.timer
-dist_sbin_SCRIPTS += %D%/tallyd-setup
 sysusersdir = $(prefix)/lib/sysusers.d
 dist_sysusers_DATA = %D%/sysusers.d/tally.conf
 tmpfilesdir = $(prefix)/lib/tmpfiles.d

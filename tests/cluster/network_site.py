@@ -136,7 +136,7 @@ class Client:
         self.site, self.sandbox, self.urls, self.timeout = site, sandbox, urls, timeout
         self.name = f"{type(self).__name__}{next(numbers)}"
         self.env = {"TALLY_URL": urls, "TALLY_KEY": site.key, "TALLY_CA": site.ca,
-                    "PYTHONPATH": SOURCE / "contrib/python"}
+                    "PYTHONPATH": SOURCE / "src/python"}
         self.counter, self.count = f"{self.name}/counter", 0
         site.admin.tally("set", self.counter, 0)
 

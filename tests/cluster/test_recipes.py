@@ -28,7 +28,7 @@ while not client.get("stop"):
 class Program:
     def __init__(self, sandbox, recipe, transport, env):
         self.sandbox, self.recipe, self.name = sandbox, recipe, f"{recipe}-{transport}"
-        self.env = {**env, "PYTHONPATH": SOURCE / "contrib/python"}
+        self.env = {**env, "PYTHONPATH": SOURCE / "src/python"}
         self.start()
 
     def start(self):

@@ -137,7 +137,7 @@ class Host:
         self.dir.chmod(0o755)
         for name in "tests/bin/tally", "tests/bin/tallyfs", "libtally.so.0.0.0":
             shutil.copy(BUILD / name, self.dir)
-        shutil.copytree(SOURCE / "contrib/python/tallyfs", self.dir / "python/tallyfs")
+        shutil.copytree(SOURCE / "src/python/tallyfs", self.dir / "python/tallyfs")
         shutil.copy(SOURCE / "tests/fs/conf_client.py", self.dir / "python")
         run(sys.executable, "-m", "compileall", self.dir / "python")
         self.names = {"dir": self.dir, "ca": ca, "socket": node.socket, "secret": self.secret,

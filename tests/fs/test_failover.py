@@ -77,7 +77,7 @@ def test_idle_connections_that_a_firewall_forgot_are_replaced(sandbox):
     program = sandbox.spawn(
         *host, sys.executable, "-uc",
         "import sys, tallyfs\ndb = tallyfs.Client()\nfor _ in sys.stdin: print(db.bump('n'))",
-        env={"PYTHONPATH": SOURCE / "contrib/python", "TALLY_URL": url, "TALLY_KEY": key},
+        env={"PYTHONPATH": SOURCE / "src/python", "TALLY_URL": url, "TALLY_KEY": key},
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
 
     def write(count):

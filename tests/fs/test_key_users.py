@@ -108,7 +108,7 @@ def test_other_clients_name_their_user(host):
     assert users(host, "cli") == ["root"]
     run(sys.executable, "-Bc", "import os, tallyfs; db = tallyfs.Client(); db.set('py/a', '1');"
         "os.seteuid(1); db.set('py/b', '1')",
-        env={**host.env, "PYTHONPATH": SOURCE / "contrib/python"})
+        env={**host.env, "PYTHONPATH": SOURCE / "src/python"})
     assert users(host, "py") == ["root", "daemon"]
 
 

@@ -60,7 +60,7 @@ def test_the_python_recipe_sees_the_previous_write(sandbox, shared_node):
     cat(f"{mount}/keys/serial")
     store(shared_node, "keys/serial", b"2")
     run(sys.executable, "-Bc", recipe, mount,
-        env={**shared_node.remote_env(), "PYTHONPATH": SOURCE / "contrib/python"})
+        env={**shared_node.remote_env(), "PYTHONPATH": SOURCE / "src/python"})
     assert mount.stored("keys", "serial") == b"3"
 
 

@@ -5,8 +5,9 @@ set -eu
 # shellcheck source=tests/guides/newcomer
 . "${top_srcdir:?}/tests/guides/newcomer"
 
-cp -R "$top_srcdir/contrib/python" contrib
-chmod -R a+rX contrib
+mkdir src
+cp -R "$top_srcdir/src/python" src
+chmod -R a+rX src
 {
 	cat <<-'END'
 		trap 'fusermount3 -quz ~/demo/mnt || true; kill $! || true; wait' EXIT

@@ -12,7 +12,7 @@ cd "$work"
 pip() { $python -m pip --isolated --no-cache-dir --disable-pip-version-check "$@"; }
 
 # setuptools writes to the directory that it builds.
-cp -R "$top_srcdir/contrib/python" source
+cp -R "$top_srcdir/src/python" source
 chmod -R u+w source
 pip wheel --no-index --no-build-isolation ./source
 $python -m venv --without-pip venv

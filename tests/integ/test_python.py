@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The Python module of contrib/python. cluster/test_recipes.py tests it on three nodes."""
+"""The Python module of src/python. cluster/test_recipes.py tests it on three nodes."""
 import contextlib
 import io
 import itertools

@@ -29,7 +29,7 @@ class Life:
         run("mount", "-t", "tmpfs", "-o", "size=64M", "none", self.disk)
         sandbox.callback(run, "umount", "--lazy", self.disk)
         self.location, self.keys, self.aws = str(self.disk), [], {}
-        self.settings = (SOURCE / "contrib/tally.yaml").read_text()
+        self.settings = (SOURCE / "src/setup/tally.yaml").read_text()
         self.edit("dir: /var/backups/tally/backups", f"dir: {self.disk}")
         self.edit("max_bytes: 4G", "max_bytes: 4M")
         self.cluster = self.new_machines("a")

@@ -4,4 +4,4 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require mypy
-mypy --strict --cache-dir /dev/null "$top_srcdir/contrib/python/tallyfs"
+mypy --strict --cache-dir /dev/null "$top_srcdir/src/python/tallyfs"

@@ -89,7 +89,7 @@ class Site:
         self.logs = sandbox.dir / "logs"
         self.offsite.mkdir()
         self.logs.mkdir()
-        self.settings = (SOURCE / "contrib/tally.yaml").read_text().replace(
+        self.settings = (SOURCE / "src/setup/tally.yaml").read_text().replace(
             "/var/backups/tally/backups", str(self.backups)).replace(
             "#output: /var/log/tally", f"output: {self.logs}")
         self.node = Node(sandbox, config=self.settings, env=self.clock.env,

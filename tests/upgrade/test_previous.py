@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tallytest import BUILD, Cluster, Node, run, wait_for
+from tallytest import BUILD, SOURCE, Cluster, Node, run, wait_for
 from tallytest.mount import NO_FUSE, Mount
 
 HERE = Path(__file__).parent
@@ -71,3 +71,10 @@ def test_every_setting_is_accepted(sandbox, old):
     settings = run("env", "tallyd", *check, env=old).out
     assert "max_conns" in settings
     run(BUILD / "tallyd", *check, "-c", sandbox.write("all.yaml", settings))
+
+
+def test_packaged_configuration_is_unchanged(old):
+    """Even a new comment makes dpkg offer to replace a node's settings, or fail without a
+    terminal."""
+    run("git", "-C", SOURCE, "diff", "--exit-code", "-M100%", "--diff-filter=r", PREVIOUS, "--",
+        "*/tally.yaml", "*/tallyd.env", "contrib/logrotate/tallyd")

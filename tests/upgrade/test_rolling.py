@@ -348,7 +348,7 @@ class Upgrade:
 
 @pytest.mark.skipif(bool(NO_FUSE), reason=NO_FUSE)
 def test_forward_back_and_forward_again_under_load(sandbox):
-    old = Release("old", BUILD, SOURCE / "contrib/python")
+    old = Release("old", BUILD, SOURCE / "src/python")
     new = next_release(sandbox, old)
     upgrade = Upgrade(sandbox, old, new)
     n1, n2, n3 = upgrade.cluster

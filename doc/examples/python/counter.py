@@ -3,7 +3,7 @@
 """counter.py KEY: add one to a counter and print the result."""
 import sys
 
-sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+sys.path.append(sys.path[0] + "/../../../src/python")  # unless it is installed
 import tallyfs
 
 print(tallyfs.Client().bump(sys.argv[1]))

@@ -6,7 +6,7 @@ import os
 import socket
 import sys
 
-sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+sys.path.append(sys.path[0] + "/../../../src/python")  # unless it is installed
 import tallyfs
 
 key, *command = sys.argv[1:]

@@ -4,7 +4,7 @@
 lead until the lease is lost."""
 import sys
 
-sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+sys.path.append(sys.path[0] + "/../../../src/python")  # unless it is installed
 import tallyfs
 
 name, identity = sys.argv[1:]

@@ -4,7 +4,7 @@
 lock was lost in the meantime."""
 import sys
 
-sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+sys.path.append(sys.path[0] + "/../../../src/python")  # unless it is installed
 import tallyfs
 
 name, key = sys.argv[1:]

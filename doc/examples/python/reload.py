@@ -4,7 +4,7 @@
 import contextlib
 import sys
 
-sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+sys.path.append(sys.path[0] + "/../../../src/python")  # unless it is installed
 import tallyfs
 
 key, current = sys.argv[1], None
