@@ -56,14 +56,16 @@ PKG_CHECK_MODULES([EXPAT], [expat])
 TALLY_PREFER_STATIC([STATIC_STORAGE_LIBS],
   [$RAFT_LIBS $UV_LIBS $LMDB_LIBS $XXHASH_LIBS $ZSTD_LIBS $EXPAT_LIBS])
 AC_SEARCH_LIBS([dlopen], [dl])
-PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.14], [have_fuse=yes], [have_fuse=no])
+AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs],
+  [do not build tallyfs, the mount, which needs libfuse])], [], [enable_fs=yes])
+AS_IF([test "x$enable_fs" != xno], [
+  PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.14], [],
+    [AC_MSG_ERROR([libfuse 3.14 or later is required for the mount (libfuse3-dev).
+With --disable-fs, the other programs are built without it.])])])
 dnl The headers of libfuse 3.17 cause warnings with -Wpedantic.
 FUSE_CFLAGS=`echo " $FUSE_CFLAGS" | sed "s/ -I/ -isystem /g"`
 PKG_CHECK_MODULES([CHECK], [check >= 0.15], [have_check=yes], [have_check=no])
 TALLY_LLHTTP
-AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs], [do not build the FUSE frontend])], [], [enable_fs=auto])
-AS_CASE([$enable_fs:$have_fuse], [yes:no], [AC_MSG_ERROR([--enable-fs needs fuse3])],
-  [auto:*], [enable_fs=$have_fuse])
 AC_SUBST([enable_fs])
 AM_CONDITIONAL([ENABLE_FS], [test "x$enable_fs" = xyes])
 AM_CONDITIONAL([HAVE_CHECK], [test "x$have_check" = xyes])

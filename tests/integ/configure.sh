@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # configure and contrib/setup reject libraft versions that are known to be
 # unsafe or have not been reviewed, and name the version to install. Nor can
-# another version be loaded at run time.
+# another version be loaded at run time. configure does not omit the mount silently.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 cd "$work"
@@ -11,6 +11,10 @@ for program in tallyd tally; do
 	grep -q libsodium libraries || fail "ldd does not list the libraries of $program"
 	! grep libraft libraries || fail "$program loads libraft at run time"
 done
+# configure refuses a source directory that has been configured itself.
+mkdir source
+ln -s "$top_srcdir"/* source
+rm -f source/config.status
 export PKG_CONFIG_PATH="$work${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
 for version in 0.15.0 0.21.9 0.22.2 1.0.0; do
 	cat >raft.pc <<-EOF
@@ -19,9 +23,15 @@ for version in 0.15.0 0.21.9 0.22.2 1.0.0; do
 		Version: $version
 		Libs: -lraft
 	EOF
-	expect_status 1 "$top_srcdir/configure" --config-cache
+	expect_status 1 source/configure --config-cache
 	expect_err 'libraft 0.22.1 is required'
 	expect_err contrib/setup
 	expect_status 1 "$top_srcdir/contrib/setup" --check
 	expect_err 'libraft-dev .* 0.22.1'
 done
+
+rm raft.pc
+printf '%s\n' 'Name: fuse3' 'Description: too old' 'Version: 3.10.5' >fuse3.pc
+expect_status 1 source/configure --config-cache --no-create
+expect_err 'libfuse 3.14 or later is required'
+expect_err 'With --disable-fs'
