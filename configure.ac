@@ -24,18 +24,10 @@ AS_IF([test "x$enable_server" != xno], [
   PKG_CHECK_MODULES([RAFT], [raft = 0.22.1], [],
     [AC_MSG_ERROR([libraft 0.22.1 is required.
 Earlier series can lose committed entries, and TallyFS depends on internals that
-other versions may change. On Debian, run contrib/setup to install it.
+other versions may change. On Debian, run contrib/setup to install it; elsewhere,
+see "From source" in doc/INSTALL.md.
 With --disable-server, the clients are built without it.])])
-  dnl Link libraft statically, so that an upgrade of the shared library cannot
-  dnl replace that version. Its pkg-config file omits the archive's need for LZ4.
-  PKG_CHECK_MODULES([LZ4], [liblz4])
-  RAFT_LIBS="`echo "$RAFT_LIBS " | sed 's/-lraft /-l:libraft.a /'` $LZ4_LIBS"
-  tally_save_LIBS=$LIBS
-  LIBS="$RAFT_LIBS $UV_LIBS $LIBS"
-  AC_CHECK_FUNC([raft_uv_init], [],
-    [AC_MSG_ERROR([cannot link the static library libraft.a; see config.log.
-On Debian, run contrib/setup. Elsewhere, build libraft with --enable-static.])])
-  LIBS=$tally_save_LIBS
+  TALLY_LINK_RAFT
   PKG_CHECK_MODULES([YAML], [yaml-0.1])
   dnl wslay has no pkg-config file.
   AC_CHECK_HEADER([wslay/wslay.h], [], [AC_MSG_ERROR([wslay is missing (libwslay-dev)])])
@@ -53,8 +45,12 @@ PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
 PKG_CHECK_MODULES([ZSTD], [libzstd >= 1.5])
 PKG_CHECK_MODULES([CURL], [libcurl >= 7.76])
 PKG_CHECK_MODULES([EXPAT], [expat])
-TALLY_PREFER_STATIC([STATIC_STORAGE_LIBS],
-  [$RAFT_LIBS $UV_LIBS $LMDB_LIBS $XXHASH_LIBS $ZSTD_LIBS $EXPAT_LIBS])
+AM_CONDITIONAL([STATIC_RAFT], [test "x$tally_cv_raft_static" = xyes])
+dnl A shared libraft loads the shared libuv, and a process must not have two.
+AS_VAR_IF([tally_cv_raft_static], [yes],
+  [TALLY_PREFER_STATIC([STATIC_STORAGE_LIBS], [$RAFT_LIBS $UV_LIBS])],
+  [STATIC_STORAGE_LIBS="$RAFT_LIBS $UV_LIBS"])
+TALLY_PREFER_STATIC([STATIC_STORAGE_LIBS], [$LMDB_LIBS $XXHASH_LIBS $ZSTD_LIBS $EXPAT_LIBS])
 AC_SEARCH_LIBS([dlopen], [dl])
 AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs],
   [do not build tallyfs, the mount, which needs libfuse])], [], [enable_fs=yes])
@@ -80,3 +76,5 @@ AC_SUBST([python_dir],
 AC_CONFIG_FILES([Makefile src/libtally/tally.pc tests/integ/env.sh])
 AC_OUTPUT
 AC_MSG_NOTICE([server=$enable_server fs=$enable_fs check=$have_check sanitizers=$enable_sanitizers werror=$enable_werror fuzz=$enable_fuzz llhttp=$llhttp_from])
+AS_VAR_IF([tally_cv_raft_static], [no], [AC_MSG_WARN([using the shared libraft, because libraft.a or LZ4 is missing.
+tallyd cannot detect an upgrade of that library, so hold its package at 0.22.1.])])

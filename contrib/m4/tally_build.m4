@@ -17,6 +17,18 @@ AC_DEFUN([TALLY_PREFER_STATIC], [
     $1="$$1 $tally_word"
   done
   AC_SUBST([$1])])
+# Prefer the static libraft, which an upgrade of the system cannot replace with another version.
+# Its pkg-config file omits the archive's need for LZ4.
+AC_DEFUN([TALLY_LINK_RAFT], [
+  PKG_CHECK_MODULES([LZ4], [liblz4], [], [LZ4_LIBS=])
+  tally_static="`echo "$RAFT_LIBS " | sed 's/-lraft /-l:libraft.a /'` $LZ4_LIBS"
+  tally_save=$LIBS
+  AC_CACHE_CHECK([for a static libraft], [tally_cv_raft_static], [LIBS="$tally_static $UV_LIBS $tally_save"
+    AC_LINK_IFELSE([AC_LANG_CALL([], [raft_uv_init])], [tally_cv_raft_static=yes], [tally_cv_raft_static=no])])
+  AS_VAR_IF([tally_cv_raft_static], [yes], [RAFT_LIBS=$tally_static], [LIBS="$RAFT_LIBS $UV_LIBS $tally_save"
+    AC_CHECK_FUNC([raft_uv_init], [], [AC_MSG_ERROR([cannot link libraft with its libuv backend; see config.log])])])
+  LIBS=$tally_save
+  AC_SUBST([static_raft], [$tally_cv_raft_static])])
 AC_DEFUN([TALLY_WARNINGS], [
   AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat warnings as errors])], [], [enable_werror=no])
   m4_foreach_w([F], [-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion -Wformat=2 -Wvla -Wundef

@@ -1,15 +1,16 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # configure and contrib/setup reject libraft versions that are known to be
-# unsafe or have not been reviewed, and name the version to install. Nor can
-# another version be loaded at run time. configure does not omit the mount silently.
+# unsafe or have not been reviewed, and name the version to install. A static
+# libraft is not also loaded at run time. configure does not omit the mount silently.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 cd "$work"
 for program in tallyd tally; do
 	ldd "${top_builddir:?}/$program" >libraries
 	grep -q libsodium libraries || fail "ldd does not list the libraries of $program"
-	! grep libraft libraries || fail "$program loads libraft at run time"
+	[ "${static_raft:?}" = no ] || ! grep libraft libraries ||
+		fail "$program loads libraft at run time"
 done
 # configure refuses a source directory that has been configured itself.
 mkdir source

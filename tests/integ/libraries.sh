@@ -18,6 +18,7 @@ libraries() {
 }
 
 test_everyday_commands_load_two_libraries() {
+	[ "${static_raft:?}" = yes ] || skip "this build uses the shared libraft"
 	for command in 'get colour' 'set colour blue' list 'lock job true' 'delete colour'; do
 		# shellcheck disable=SC2086 # several words
 		prints 'libcjson libsodium' libraries tally $command
