@@ -2,8 +2,7 @@ ACLOCAL_AMFLAGS = -I contrib/m4
 AM_CPPFLAGS = -I$(top_srcdir) -I$(top_srcdir)/src -I$(top_srcdir)/tests \
 	$(ARCHIVE_CFLAGS) $(CHECK_CFLAGS) $(CJSON_CFLAGS) $(YAML_CFLAGS) $(FUSE_CFLAGS) \
 	$(LLHTTP_CFLAGS) $(LMDB_CFLAGS) $(XXHASH_CFLAGS) $(RAFT_CFLAGS) $(SODIUM_CFLAGS) $(SSL_CFLAGS) \
-	$(CURL_CFLAGS) $(EXPAT_CFLAGS) $(UV_CFLAGS) $(ZSTD_CFLAGS) -DTEST_DATA='"$(top_srcdir)/tests/data"' \
-	-DSYSCONFDIR='"$(sysconfdir)"' -DLOCALSTATEDIR='"$(localstatedir)"' -DRUNSTATEDIR='"$(runstatedir)"'
+	$(CURL_CFLAGS) $(EXPAT_CFLAGS) $(UV_CFLAGS) $(ZSTD_CFLAGS) -DTEST_DATA='"$(top_srcdir)/tests/data"'
 # For code that is linked into the shared library as well as the programs.
 PIC_FLAGS = -fPIC -fno-semantic-interposition
 AM_CFLAGS = $(WARN_CFLAGS) $(WERROR) $(HARDEN_CFLAGS) $(SAN_FLAGS) -pthread
@@ -43,6 +42,24 @@ include contrib/local.mk
 include contrib/binary/local.mk
 include doc/local.mk
 include tests/local.mk
+
+# The sources of scripts, units, manuals and settings name the directories of the
+# Debian packages. Their installed copies get those that were configured.
+# $(set_paths) DIRECTORY FILE...
+set_paths = set_paths() { dir=$$1; shift; for file; do $(SED) -i \
+	-e 's|/etc/tally|$(sysconfdir)/tally|g' -e 's|/usr/share/doc/tallyfs|$(docdir)|g' \
+	-e '/^PATH=/s|/usr/local/sbin:/usr/local/bin|$(sbindir):$(bindir)|' \
+	-e 's|^ConfigurationDirectory=|Environment=CONFIGURATION_DIRECTORY=$(sysconfdir)/|' \
+	-e 's|^Environment=CONFIGURATION_DIRECTORY=/etc/|ConfigurationDirectory=|' \
+	"$(DESTDIR)$$dir/`basename $$file`" || return; done; }; set_paths
+install-exec-hook: $(install_fs)
+	@$(set_paths) '$(sbindir)' $(dist_sbin_SCRIPTS)
+install-data-hook:
+	@$(set_paths) '$(pkgdatadir)' $(dist_pkgdata_DATA)
+	@$(set_paths) '$(systemdsystemunitdir)' $(systemdsystemunit_DATA)
+	@for page in $(dist_man_MANS); do $(set_paths) "$(mandir)/man$${page##*.}" $$page || exit; done
+.PHONY: install-mount-helper
+
 if !ENABLE_SERVER
 server_targets = bench check dist-bin
 $(server_targets): needs-server

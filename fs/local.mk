@@ -141,7 +141,8 @@ tallyfs_SOURCES = %D%/background.c %D%/background.h %D%/main.c \
 	%D%/nosymfollow.c %D%/nosymfollow.h
 tallyfs_LDADD = libfs.a $(LIBTALLY) $(FUSE_LIBS) -lm
 # mount -t tallyfs
-install-exec-hook:
+install_fs = install-mount-helper
+install-mount-helper:
 	$(MKDIR_P) '$(DESTDIR)$(mounthelperdir)'
 	cd '$(DESTDIR)$(mounthelperdir)' && rm -f mount.tallyfs && \
 		ln -s '$(bindir)/tallyfs' mount.tallyfs

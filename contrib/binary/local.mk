@@ -30,8 +30,8 @@ binary_ldadd = libcore.a libbase.a $(LLHTTP_LIB) $(binary_static) $(binary_share
 .PHONY: dist-bin
 dist-bin:
 	@$(srcdir)/contrib/setup --check --bin || { echo 'Run contrib/setup --bin first.' >&2; exit 1; }
-	@test '$(enable_fs) $(bindir) $(systemdsystemunitdir)' = \
-		'yes /usr/local/bin /usr/local/lib/systemd/system' || \
+	@test '$(enable_fs) $(sysconfdir) $(bindir) $(systemdsystemunitdir)' = \
+		'yes /etc /usr/local/bin /usr/local/lib/systemd/system' || \
 		{ echo 'dist-bin needs tallyfs and the default directories of configure.' >&2; exit 1; }
 	$(MAKE) $(AM_MAKEFLAGS) all-am $(binary_programs)
 	rm -rf %D%/root

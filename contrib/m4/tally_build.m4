@@ -87,6 +87,13 @@ AC_DEFUN([TALLY_LLHTTP], [
   AM_CONDITIONAL([LLHTTP_SOURCE], [test "x$llhttp_from" = xsource])
   AC_SUBST([LLHTTP_SRC])])
 AC_DEFUN([TALLY_DIRS], [
+  tally_prefix=$prefix
+  AS_VAR_IF([prefix], [NONE], [tally_prefix=$ac_default_prefix])
+  # An installation for the whole system uses /etc/tally, like the packages and the guides.
+  AS_CASE([$tally_prefix:$sysconfdir], ['/usr:${prefix}/etc' | '/usr/local:${prefix}/etc'], [sysconfdir=/etc])
+  # It is in config.h so that a change recompiles the programs.
+  sysconfdir=`prefix=$tally_prefix; eval echo "$sysconfdir"`
+  AC_DEFINE_UNQUOTED([SYSCONFDIR], ["$sysconfdir"], [The parent of the configuration directory.])
   # systemd searches both /usr/lib and /usr/local/lib.
   AC_ARG_WITH([systemdsystemunitdir],
     [AS_HELP_STRING([--with-systemdsystemunitdir=DIR], [directory for systemd units, or "no" (default: PREFIX/lib/systemd/system)])], [],

@@ -721,6 +721,10 @@ void conf_print(const struct conf *c)
 {
 	struct tally_buf b = tally_buf(CONF_FILE_MAX);
 
+	if (!c->file)
+		tally_log(TALLY_LOG_WARN,
+		    "no configuration file was read; name one with --config",
+		    F_END);
 	conf_render_yaml(c, &b);
 	(void)printf("# from %s\n", c->file ? c->file : "no file");
 	(void)fwrite(b.p, 1, b.len, stdout);

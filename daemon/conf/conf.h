@@ -188,7 +188,8 @@ enum conf_action {
 enum conf_action conf_from_args(int argc, char **argv, struct conf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void conf_fini(struct conf *c);
-/* Print the configuration to standard output as YAML. */
+/* Print the configuration to standard output as YAML, and log a warning if it
+ * comes from no file. */
 void conf_print(const struct conf *c);
 /* Log a warning for each setting that has no effect or is unsafe. */
 void conf_warn_unused(const struct conf *c);

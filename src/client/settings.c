@@ -20,7 +20,7 @@
 #include "base/mem.h"
 #include "client/client_priv.h"
 
-#define HOST_FILE "/etc/tally/client.conf"
+#define HOST_FILE SYSCONFDIR "/tally/client.conf"
 #define BLANKS " \t\r"
 
 enum { FILE_MAX = 65536 }; /* bytes */

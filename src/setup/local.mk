@@ -1,6 +1,5 @@
-EXTRA_DIST += %D%/tallyd.env
 if ENABLE_SERVER
-dist_pkgdata_DATA = %D%/tally.yaml
+dist_pkgdata_DATA = %D%/tally.yaml %D%/tallyd.env
 endif
 if INSTALL_UNITS
 dist_sbin_SCRIPTS =

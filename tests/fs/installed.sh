@@ -8,7 +8,7 @@ use_socket # startup and configuration
 
 root=$work/root
 ${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-binPROGRAMS \
-	install-exec-hook >"$work/install.log" 2>&1 || fail "$(cat "$work/install.log")"
+	install-mount-helper >"$work/install.log" 2>&1 || fail "$(cat "$work/install.log")"
 if [ ! -d "$root/usr/local/bin" ] || ! unshare -mpf --mount-proc true; then
 	echo "needs the default prefix and the right to mount"
 	exit 77

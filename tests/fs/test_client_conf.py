@@ -148,6 +148,8 @@ class Host:
 
     def isolate(self):
         """Give this process its own /etc and /run, and a /dev/fuse that any user can open."""
+        if os.environ["sysconfdir"] != "/etc":
+            pytest.skip("needs a build with --sysconfdir=/etc")
         if ctypes.CDLL(None).unshare(CLONE_NEWNS):
             pytest.skip("needs a mount namespace")
         self.sandbox.callback(os.umask, os.umask(0o022))

@@ -44,6 +44,11 @@ rejects() {
 	expect_err "$pattern"
 }
 
+test_warns_if_it_reads_no_file() {
+	expect_status 0 env CONFIGURATION_DIRECTORY="$work" tallyd -D "$data" -s sock --check-config
+	expect_err 'no configuration file was read'
+}
+
 test_creates_nothing() {
 	accepts "$peer" 'events: {max_age: 30d}'
 	grep -q 'max_age: 2592000 ' "$work/out" || fail "30d was not converted"

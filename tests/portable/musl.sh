@@ -22,5 +22,5 @@ make -s -o Makefile -f Makefile -f - flags >"$work/flags" \
 	<<<'flags:; @printf "%s\n" $(filter-out -D% -I/usr/include/%-gnu,$(AM_CPPFLAGS)) $(WARN_CFLAGS)'
 find "$top_srcdir"/{src,daemon,fs} -name '*.c' -print0 |
 	xargs -0 -n 50 -P "${TEST_JOBS:-$(nproc)}" musl-gcc -fsyntax-only -Werror -I. \
-		-DSYSCONFDIR='"/etc"' -isystem "$work/include" "@$work/flags" ||
+		-isystem "$work/include" "@$work/flags" ||
 	fail "the sources do not compile with musl"

@@ -368,7 +368,7 @@ const struct node_settings *node_settings(void)
 	char *file;
 
 	if (!dir && geteuid() == 0)
-		dir = "/etc/tally";
+		dir = SYSCONFDIR "/tally";
 	if (is_loaded || !dir)
 		return &settings;
 	is_loaded = true;

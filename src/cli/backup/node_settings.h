@@ -20,7 +20,7 @@ struct node_settings {
 	bool lends_credentials; /* they must reach no other endpoint */
 };
 
-/* Return the settings in $CONFIGURATION_DIRECTORY or, for root, in /etc/tally.
+/* Return the settings in $CONFIGURATION_DIRECTORY or root's SYSCONFDIR/tally.
  * All are zero if there is no tally.yaml, or after a warning that they cannot
  * be read: that must not prevent a restore with explicit options.
  *
