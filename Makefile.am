@@ -55,6 +55,7 @@ set_paths = set_paths() { dir=$$1; shift; for file; do $(SED) -i \
 install-exec-hook: $(install_fs)
 	@$(set_paths) '$(sbindir)' $(dist_sbin_SCRIPTS)
 install-data-hook:
+	@$(set_paths) '$(python_moduledir)' __init__.py
 	@$(set_paths) '$(pkgdatadir)' $(dist_pkgdata_DATA)
 	@$(set_paths) '$(systemdsystemunitdir)' $(systemdsystemunit_DATA)
 	@for page in $(dist_man_MANS); do $(set_paths) "$(mandir)/man$${page##*.}" $$page || exit; done

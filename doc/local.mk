@@ -6,7 +6,8 @@ if ENABLE_FS
 dist_man_MANS += %D%/man/tallyfs-setup.8
 endif
 
-EXTRA_DIST += \
+dist_doc_DATA = \
+	README \
 	%D%/API-REFERENCE.md \
 	%D%/API.md \
 	%D%/APPENDIX.md \
@@ -30,10 +31,23 @@ EXTRA_DIST += \
 	%D%/SEMANTICS.md \
 	%D%/TUTORIAL.md \
 	%D%/benchmarks.svg \
-	%D%/dev \
-	%D%/examples \
 	%D%/openapi.json \
 	%D%/ui.png
+
+doc_directories = dev examples
+EXTRA_DIST += %D%/dev %D%/examples
+list_doc_files = cd $(srcdir)/%D% && find $(doc_directories) -type f ! -name '*~' ! -name '*.pyc'
+install-data-local:
+	@echo " cp -R $(doc_directories) '$(DESTDIR)$(docdir)'"
+	@($(list_doc_files)) | while read -r file; do \
+		mode=644; [ ! -x "$(srcdir)/%D%/$$file" ] || mode=755; \
+		$(MKDIR_P) "$(DESTDIR)$(docdir)/$${file%/*}" && \
+		$(INSTALL) -m $$mode "$(srcdir)/%D%/$$file" "$(DESTDIR)$(docdir)/$$file" || exit; \
+	done
+uninstall-local: uninstall-doc-files
+uninstall-doc-files:
+	($(list_doc_files)) | while read -r file; do rm -f "$(DESTDIR)$(docdir)/$$file" || exit; done
+.PHONY: uninstall-doc-files
 
 # Regenerate openapi.json and API-REFERENCE.md from the operation table.
 api-docs: tests/lint/op_dump

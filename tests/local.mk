@@ -85,6 +85,7 @@ dist_check_SCRIPTS += \
 	tests/integ/fd_limit.sh \
 	tests/integ/gray.sh \
 	tests/integ/identity.sh \
+	tests/integ/install.sh \
 	tests/integ/pinning.sh \
 	tests/integ/python_install.sh \
 	tests/integ/key_states.sh \

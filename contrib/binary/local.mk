@@ -35,5 +35,6 @@ dist-bin:
 		{ echo 'dist-bin needs tallyfs and the default directories of configure.' >&2; exit 1; }
 	$(MAKE) $(AM_MAKEFLAGS) all-am $(binary_programs)
 	rm -rf %D%/root
-	$(MAKE) $(AM_MAKEFLAGS) -s install DESTDIR='$(abs_builddir)/%D%/root' >/dev/null
+	$(MAKE) $(AM_MAKEFLAGS) -s install DESTDIR='$(abs_builddir)/%D%/root' \
+		pythondir='$(pkgdatadir)/python' >/dev/null
 	$(AM_V_at)CC='$(CC)' $(srcdir)/%D%/pack $(distdir) $(binary_static) $(binary_shared)

@@ -94,6 +94,16 @@ AC_DEFUN([TALLY_DIRS], [
   # It is in config.h so that a change recompiles the programs.
   sysconfdir=`prefix=$tally_prefix; eval echo "$sysconfdir"`
   AC_DEFINE_UNQUOTED([SYSCONFDIR], ["$sysconfdir"], [The parent of the configuration directory.])
+  # The module is installed even without Python, which the build does not need.
+  AC_MSG_CHECKING([where to install the Python module])
+  pythondir=`python3 -c 'import site, sys
+for path in site.getsitepackages() + [[site.getusersitepackages()]]:
+    if path.startswith(sys.argv[[1]] + "/lib"):
+        print("${prefix}" + path[[len(sys.argv[1]):]])
+        break' "$tally_prefix" 2>/dev/null`
+  test -n "$pythondir" || pythondir='${datadir}/${PACKAGE}/python'
+  AC_MSG_RESULT([$pythondir])
+  AC_SUBST([pythondir])
   # systemd searches both /usr/lib and /usr/local/lib.
   AC_ARG_WITH([systemdsystemunitdir],
     [AS_HELP_STRING([--with-systemdsystemunitdir=DIR], [directory for systemd units, or "no" (default: PREFIX/lib/systemd/system)])], [],
