@@ -26,7 +26,7 @@ check_LIBRARIES =
 check_DATA =
 check_tools =
 dist_check_SCRIPTS =
-TESTS = $(dist_check_SCRIPTS) $(check_PROGRAMS)
+all_tests = $(dist_check_SCRIPTS) $(check_PROGRAMS)
 include src/local.mk
 include src/client/local.mk
 include src/libtally/local.mk

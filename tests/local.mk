@@ -1,7 +1,10 @@
-TEST_EXTENSIONS = .sh .py
-SH_LOG_COMPILER = $(SHELL)
-PY_LOG_COMPILER = $(srcdir)/tests/lib/pytest
-AM_TESTS_ENVIRONMENT = . ./tests/integ/env.sh;
+# Automake's test driver has no time limits, and does not say why a test skips.
+check-local:
+if !HAVE_CHECK
+	@echo 'SKIP: the unit tests: configure did not find the library Check'
+endif
+	@MAKE='$(MAKE)' $(srcdir)/tests/make-check $(all_tests)
+
 check_DATA += tests/integ/env.sh
 dist_check_SCRIPTS += \
 	tests/guides/aegiskv.sh \
@@ -245,12 +248,14 @@ include %D%/soak/local.mk
 include %D%/upgrade/local.mk
 EXTRA_PROGRAMS += $(check_tools)
 check_DATA += $(check_tools)
+if HAVE_CHECK
 # integ/copies.sh runs its workload.
 check_DATA += %D%/unit/src/repo/test_copies
+endif
 CLEANFILES += $(check_tools)
 clean-local:
-	rm -rf tests/pycache
-EXTRA_DIST += tests/tiers
+	rm -rf logs tests/pycache
+EXTRA_DIST += tests/in-tier tests/make-check tests/tiers
 # Automake generates these only for "all" and "check", not for a single test.
 .PHONY: built-sources
 built-sources: config.h tests/integ/env.sh

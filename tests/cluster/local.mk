@@ -21,4 +21,4 @@ tests_cluster_test_lin_SOURCES = %D%/test_lin.c $(lin_sources)
 endif
 .PHONY: check-long
 check-long:
-	$(MAKE) check TESTS=%D%/chaos.sh TEST_ROUNDS=$${TEST_ROUNDS:-200} VERBOSE=1
+	$(MAKE) check TESTS=%D%/chaos.sh TEST_ROUNDS=$${TEST_ROUNDS:-200} TEST_TIMEOUT=7200
