@@ -7,6 +7,7 @@ set -eu
 . "$top_srcdir/tests/lib/sh/backup.sh"
 use_socket # backups and recovery
 require jq
+[ -x "${top_builddir:?}/tests/unit/src/repo/test_copies" ] || skip "needs the library Check"
 
 # Print all keys and blobs, without what a copy does not preserve.
 dump_all() {

@@ -3,6 +3,10 @@
 # doc/API-REFERENCE.md and doc/openapi.json match the operation table, no two
 # operations share a route, and the request core names no handler.
 set -eu
+command -v python3 >/dev/null || {
+	echo "python3 is not installed"
+	exit 77
+}
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 "${top_builddir:?}/tests/lint/op_dump" >"$dir/table.json"
@@ -25,7 +29,7 @@ if not routes or routes != sorted((r, m) for r in api["paths"] for m in api["pat
     sys.exit("two operations share a route and method")
 END
 
-if grep -nE '\bhandle_[a-z]|op_find\(' daemon/api/*; then
+if grep -nE '\bhandle_[a-z]|op_find\(' daemon/api/*.[ch]; then
 	echo "the request core must not refer to individual operations"
 	exit 1
 fi

@@ -7,7 +7,7 @@ import itertools
 import json
 from base64 import b64decode
 
-from tallytest import BUILD, SOURCE, Cluster, Node, run, tally
+from tallytest import BUILD, SOURCE, Cluster, Node, require, run, tally
 
 FIXTURES = SOURCE / "tests/data/frozen"
 NEXT_RELEASE = BUILD / "tests/integ/next"  # has a tallyd that supports one more log format
@@ -24,6 +24,7 @@ numbers = itertools.count(1)
 
 def unpack(sandbox, path):
     """Unpack the fixture `path`.tar.xz in the sandbox, and return its expected state."""
+    require("xz")
     run("tar", "-xJf", f"{path}.tar.xz", "--no-same-owner", cwd=sandbox.dir)
     with open(f"{path}.json") as expected:
         return json.load(expected)

@@ -10,13 +10,16 @@ import pytest
 
 import frozen
 from freeze import freeze
-from tallytest import BUILD, Sandbox, run, wait_for
+from tallytest import BUILD, Sandbox, require, run, wait_for
 
 RELEASES = sorted(path.stem for path in frozen.FIXTURES.glob("*.json"))
 
 
 @pytest.fixture(scope="module", params=[*RELEASES, "unreleased"])
 def path(request, module_sandbox):
+    require("xz")
+    if not (BUILD / "tests/upgrade/replay_fixture").exists():
+        pytest.skip("the library Check is not installed")
     if request.param in RELEASES:
         return frozen.FIXTURES / request.param
     with Sandbox() as sandbox:

@@ -278,3 +278,6 @@ elif command -v jq >/dev/null; then
 		exit "$status"
 	)
 fi
+
+# The fixtures use these, so a test need not name them.
+require curl jq python3

@@ -11,6 +11,7 @@ if [ -n "${no_fuse-}" ]; then
 fi
 # shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+require pgrep
 
 mounts=
 mount_pids=

@@ -81,6 +81,8 @@ class Mount:
 
     def launch(self, **options):
         """Start tallyfs without waiting, with the options of Popen."""
+        if NO_FUSE:
+            skip(NO_FUSE)
         log = self.sandbox.dir / f"{self.name}.fs" / "log"
         log.parent.mkdir(exist_ok=True)
         arguments = [word for option in self.options for word in ("-o", option)]
