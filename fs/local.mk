@@ -144,7 +144,10 @@ tallyfs_LDADD = libfs.a $(LIBTALLY) $(FUSE_LIBS) -lm
 install_fs = install-mount-helper
 install-mount-helper:
 	$(MKDIR_P) '$(DESTDIR)$(mounthelperdir)'
-	cd '$(DESTDIR)$(mounthelperdir)' && rm -f mount.tallyfs && \
-		ln -s '$(bindir)/tallyfs' mount.tallyfs
+	cd '$(DESTDIR)$(mounthelperdir)' && if test -w .; then \
+		rm -f mount.tallyfs && ln -s '$(bindir)/tallyfs' mount.tallyfs; \
+	else \
+		echo 'warning: for fstab, root must link $(mounthelperdir)/mount.tallyfs to $(bindir)/tallyfs' >&2; \
+	fi
 uninstall-hook:
 	rm -f '$(DESTDIR)$(mounthelperdir)/mount.tallyfs'

@@ -5,6 +5,7 @@ portable_tests = \
 	tests/portable/install.sh \
 	tests/portable/musl.sh \
 	tests/portable/setup.sh \
+	tests/portable/source.sh \
 	tests/portable/tarball.sh \
 	$(END)
 EXTRA_DIST += $(portable_tests) tests/portable/aio.c tests/portable/lib.sh
