@@ -4,6 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 use_socket # the examples include administration
+require flock getfattr setfattr
 
 start_daemon "$work/node"
 start_mount mnt

@@ -91,7 +91,7 @@ test_websockets() {
 	[ "$(jq -r '.topic + " " + (.data | length | tostring)' "$work/ws")" = 'sock 3
 sock 70000' ] || fail "WebSocket: $(head -c 300 "$work/ws")"
 	tally set app/k 1
-	[ "$(ws 'watch?prefix=app&from=0' 1 2>"$work/ready" | jq -r .key)" = app/k ] ||
+	[ "$(ws 'watch?prefix=app/k&from=0' 1 2>"$work/ready" | jq -r .key)" = app/k ] ||
 		fail "watch by WebSocket: $(cat "$work/ready")"
 	expect_body 400 Sec-WebSocket-Version "watch" -H 'Connection: Upgrade' \
 		-H 'Upgrade: websocket' -H 'Sec-WebSocket-Version: 8'

@@ -12,6 +12,7 @@ start_cluster
 at 2 prepare_key default
 export TALLY_SOCKET="$all_sockets"
 
+tally mkdir w # or the watch would report its creation for an ordinary user
 tally watch w --limit 60 >"$work/watched" 2>"$work/watch.err" &
 watch=$!
 track "$watch"

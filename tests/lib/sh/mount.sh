@@ -55,6 +55,7 @@ start_mount() {
 			key=$(use_key default && echo "$TALLY_KEY")
 			set -- "$@" -o "keyfile=$key"
 		fi
+		own_top_directories
 	fi
 	tallyfs -f "$@" "$source" "$mnt" >>"$mnt.fs/log" 2>&1 &
 	mount_pid=$!

@@ -37,6 +37,18 @@ prepare_key() (
 	ln "$new" "$file" 2>/dev/null || [ -e "$file" ]
 )
 
+# own_top_directories: on a mount with an API key they belong to root, so give them
+# to a user who is not root. The first call for a node needs a quorum.
+own_top_directories() (
+	marker=$(dirname "${TALLY_SOCKET%%,*}")/api-keys/.owned
+	[ "$(id -u)" -ne 0 ] && [ ! -e "$marker" ] || exit 0
+	unset TALLY_KEY TALLY_TENANT TALLY_FENCE
+	for space in keys cache blobs; do
+		tally -s "$TALLY_SOCKET" --timeout 120 chown "$(id -u):$(id -g)" "/$space/" || exit
+	done
+	mkdir -p "${marker%/*}" && : >"$marker"
+)
+
 # use_key TENANT: export TALLY_URL, and a TALLY_KEY with the role readwrite. The
 # libraries and all commands then use these, even under on_socket.
 use_key() {

@@ -58,6 +58,9 @@ class Mount:
             self.source = url or node.url()
             if not any("keyfile=" in option for option in options):
                 options += (f"keyfile={node.key_file()}",)
+            if os.geteuid() != 0:
+                run("sh", "-c", '. "$0" && own_top_directories',
+                    SOURCE / "tests/lib/sh/remote.sh", env={"TALLY_SOCKET": node.socket})
             if node.ca:
                 options += (f"ca={node.ca}",)
         self.options = [o for o in options if o != "allow_other" or os.geteuid() == 0]
