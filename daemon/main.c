@@ -154,9 +154,9 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 		  : store_open(d->state_dir.s, &so, &d->store, msg);
 	if (err == TALLY_ENOMEM)
 		return tally_fail(msg, err,
-		    "the store needs %" PRIu64 " MiB of address space; raise "
-		    "its limit (ulimit -v, LimitAS=), or lower max_store_bytes "
-		    "(%" PRIu64 " MiB)%s",
+		    "the store needs %" PRIu64 " MiB of address space; "
+		    "raise its limit (ulimit -v, LimitAS=), or lower max_store_bytes (%" PRIu64
+		    " MiB)%s",
 		    so.map_bytes >> 20, d->conf.max_store_bytes >> 20,
 		    so.journal_bytes ? " or archive.spool_bytes" : "");
 	if (err)
@@ -609,9 +609,9 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 		tally_log(TALLY_LOG_INFO, "bootstrapped a new cluster",
 		    F_STR("data_dir", d->conf.data_dir),
 		    F_STR("hint",
-			d->join ? "it serves once a majority has joined"
-				: "to join an existing cluster instead, start "
-				  "with an empty data directory and --join"),
+			d->join
+			    ? "it serves once a majority has joined"
+			    : "to join an existing cluster instead, start with an empty data directory and --join"),
 		    F_END);
 	return err;
 }

@@ -151,13 +151,12 @@ static void warn_unreachable(
 {
 	if (err == TALLY_EAUTH) /* in TLS */
 		(void)fprintf(stderr,
-		    "tallyfs: cannot connect to %s (%s); check the address and "
-		    "-o ca=FILE\n",
+		    "tallyfs: cannot connect to %s (%s); check the address and -o ca=FILE\n",
 		    opts->source, why);
 	else
 		(void)fprintf(stderr,
-		    "tallyfs: no daemon responds at %s yet (%s); the mount "
-		    "will work as soon as it can connect\n",
+		    "tallyfs: no daemon responds at %s yet (%s); "
+		    "the mount will work as soon as it can connect\n",
 		    opts->source, why);
 }
 
@@ -175,8 +174,7 @@ static bool check_root(const struct options *opts, struct remote *r,
 		err = TALLY_ENOTDIR;
 	if (*root->path && (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)) {
 		(void)fprintf(stderr,
-		    "tallyfs: subdir %s/%s is not a directory; create it with "
-		    "`tally mkdir /%s/%s`\n",
+		    "tallyfs: subdir %s/%s is not a directory; create it with `tally mkdir /%s/%s`\n",
 		    tree_name(opts->subdir_space), root->path,
 		    tree_name(opts->subdir_space), root->path);
 		return false;
@@ -284,13 +282,13 @@ static bool check_mountpoint(const char *path)
 
 	if (source)
 		(void)fprintf(stderr,
-		    "tallyfs: %s is mounted on %s already: unmount that first "
-		    "(`umount %s`), or use another directory\n",
+		    "tallyfs: %s is mounted on %s already: "
+		    "unmount that first (`umount %s`), or use another directory\n",
 		    source, path, path);
 	else if (error && is_dead_mount(path))
 		(void)fprintf(stderr,
-		    "tallyfs: %s is a mount whose process has ended; remove it "
-		    "with `fusermount3 -uz %s`, then mount again\n",
+		    "tallyfs: %s is a mount whose process has ended; "
+		    "remove it with `fusermount3 -uz %s`, then mount again\n",
 		    path, path);
 	else if (error || !S_ISDIR(st.st_mode))
 		(void)fprintf(stderr, "tallyfs: cannot mount on %s: %s\n", path,
@@ -321,8 +319,8 @@ static int serve(
 	tally_assert(loop);
 	fuse_loop_cfg_set_max_threads(loop,
 	    remote_patience_ms(fs->remote) ? THREADS_PATIENT_MAX : THREADS_MAX);
-	/* The kernel wakes workers in turn, so a few stay in the CPU's cache.
-	 */
+	/* The kernel wakes workers in turn, so a few stay
+	 * in the CPU's cache. */
 	fuse_loop_cfg_set_idle_threads(
 	    loop, (unsigned)MIN(THREADS_SPARE + get_nprocs(), THREADS_MAX));
 	for (unsigned space = 0; space < SPACES; space++)
@@ -386,8 +384,8 @@ static void unmount_lazily(const char *path)
 		(void)waitpid(pid, NULL, 0);
 }
 
-/* Daemonize, serve and unmount. log_fd becomes standard error unless it is -1.
- */
+/* Daemonize, serve and unmount. log_fd becomes standard error unless it
+ * is -1. */
 static int run_mounted(struct fuse_session *se, struct fs *fs,
     const struct options *opts, int inherited_fd, int log_fd)
 {
@@ -508,8 +506,7 @@ static int inherit_mount(const char *path)
 	(void)close(fd);
 	if (is_mounted) {
 		tally_log(TALLY_LOG_WARN,
-		    "replacing a mount that this version or kernel cannot "
-		    "continue",
+		    "replacing a mount that this version or kernel cannot continue",
 		    F_STR("mountpoint", path), F_END);
 		unmount_lazily(path);
 	}
@@ -530,8 +527,8 @@ int main(int argc, char **argv)
 	if (!status && !opts.done) {
 		int inherited_fd = inherit_mount(opts.mountpoint);
 
-		/* A request to an inherited mount would wait for this process.
-		 */
+		/* A request to an inherited mount would wait for
+		 * this process. */
 		if (inherited_fd < 0 && !check_mountpoint(opts.mountpoint)) {
 			status = opts.failure_status;
 		} else if (fs_init(&fs, &opts, &msg)) {

@@ -61,8 +61,8 @@ bool nosymfollow_apply(const char *path, bool is_new)
 		error = attach_again(path);
 	if (error)
 		(void)fprintf(stderr,
-		    "tallyfs: cannot set nosymfollow on %s (%s); it needs root "
-		    "and Linux 5.14, so mount as root or omit the option\n",
+		    "tallyfs: cannot set nosymfollow on %s (%s); "
+		    "it needs root and Linux 5.14, so mount as root or omit the option\n",
 		    path, strerror(error));
 	return !error;
 }

@@ -77,8 +77,7 @@ static const struct fuse_opt options_table[] = {
 static const char options_help[] =
     "usage: tallyfs [-f] [-o OPTION[,OPTION...]] SOURCE MOUNTPOINT\n"
     "       tallyfs [-f] [-o OPTION[,OPTION...]] MOUNTPOINT\n"
-    "Mount a TallyFS store. SOURCE is the socket of a tallyd, "
-    "http://HOST:PORT,\n"
+    "Mount a TallyFS store. SOURCE is the socket of a tallyd, http://HOST:PORT,\n"
     "or a comma-separated list of the nodes of a cluster. Without it, tallyfs\n"
     "finds the cluster as tally does; see tally-client.conf(5).\n"
     "\n"
@@ -96,8 +95,7 @@ static const char options_help[] =
     "  -o cache=coherent     cache what the change feed covers (default)\n"
     "  -o cache=none         send every lookup to the daemon\n"
     "  -o ro                 mount read-only\n"
-    "  -o shared_mmap        allow writable shared mappings; safe on one host "
-    "only\n"
+    "  -o shared_mmap        allow writable shared mappings; safe on one host only\n"
     "  -o allow_other        admit all users, subject to the file modes\n"
     "  -o uid=U,gid=G        show this owner and group for every file\n"
     "  -o umask=MODE         hide these permission bits\n"
@@ -105,10 +103,8 @@ static const char options_help[] =
     "  -o timeout=DURATION   how long calls wait in an outage, up to 1h (10s)\n"
     "  -o log=FILE           write messages to FILE instead of syslog\n"
     "  -o nosymfollow        do not follow symbolic links (needs root)\n"
-    "  -o suid,dev           honor set-ID bits and device nodes (default: "
-    "off)\n"
-    "The general options of mount(8) also apply. Unmount with `umount "
-    "MOUNTPOINT`,\n"
+    "  -o suid,dev           honor set-ID bits and device nodes (default: off)\n"
+    "The general options of mount(8) also apply. Unmount with `umount MOUNTPOINT`,\n"
     "or `fusermount3 -u MOUNTPOINT` if you are not root.\n";
 
 /* libfuse would quote such an option, since it does not know it. */
@@ -158,8 +154,7 @@ static int options_other(
 		if (!options_names_secret(arg))
 			return 1;
 		(void)fprintf(stderr,
-		    "tallyfs: unknown option %.*s; store an API key in a file, "
-		    "and use -o keyfile=FILE\n",
+		    "tallyfs: unknown option %.*s; store an API key in a file, and use -o keyfile=FILE\n",
 		    (int)strcspn(arg, "="), arg);
 		return -1;
 	}
@@ -253,8 +248,8 @@ static int options_show(struct options *o)
 	if (!err && o->umask) {
 		o->show.umask = (uint32_t)strtoul(o->umask, &end, 8);
 		if (!*o->umask || *end || o->show.umask > 0777)
-			err = options_bad("umask is an octal number up to "
-					  "0777, not ",
+			err = options_bad(
+			    "umask is an octal number up to 0777, not ",
 			    o->umask, "");
 	}
 	return err;
@@ -334,8 +329,8 @@ static int options_choices(struct options *o)
 		return options_bad(
 		    "cache is coherent or none, not ", o->cache, "");
 	else if (o->cache && o->linearizable)
-		return options_bad("consistency=linearizable and "
-				   "cache=coherent exclude each other",
+		return options_bad(
+		    "consistency=linearizable and cache=coherent exclude each other",
 		    NULL, "");
 	return 0;
 }

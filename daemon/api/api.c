@@ -126,9 +126,8 @@ static int join_share(struct request *r)
 		name = tally_bytes_str(SHARE_LOCAL);
 	if (c->role != CONF_ROLE_NONE && http_req_identify(r->http, name))
 		return request_fail(r, TALLY_EBUSY,
-		    "too many connections: this tenant has used up its share "
-		    "of max_conns; use another node, or raise that setting "
-		    "and the open file limit");
+		    "too many connections: this tenant has used up its share of max_conns; "
+		    "use another node, or raise that setting and the open file limit");
 	r->share = share_ref(http_req_share(r->http));
 	return 0;
 }
@@ -171,8 +170,7 @@ static int decode_arguments(struct request *r, const struct op_capture *capture)
 		return err;
 	if (r->op->space && r->op->space != spaces[common->space])
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"space\" names a namespace that %s does not "
-		    "support",
+		    "argument \"space\" names a namespace that %s does not support",
 		    r->op->name);
 	r->space = spaces[common->space];
 	return 0;

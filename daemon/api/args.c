@@ -127,8 +127,7 @@ static int check_string(struct decoder *d, struct slot s, struct tally_bytes v)
 
 	if (arg->type == ARG_VALUE && v.len > d->in->value_max)
 		return tally_fail(d->msg, TALLY_ETOOBIG,
-		    "value too large: \"%s\" has %zu bytes, and max_value_size "
-		    "is %zu; store it as a blob",
+		    "value too large: \"%s\" has %zu bytes, and max_value_size is %zu; store it as a blob",
 		    arg->name, v.len, d->in->value_max);
 	if (arg->type == ARG_BYTES && !arg->max && !(arg->flags & ARG_BODY) &&
 	    v.len > BYTES_DEFAULT_MAX)
@@ -136,8 +135,7 @@ static int check_string(struct decoder *d, struct slot s, struct tally_bytes v)
 		    "\"%s\" is too long", arg->name);
 	if (arg->type == ARG_TENANT && args_check_tenant(v))
 		return refuse_value(d, s,
-		    "a tenant name of up to 64 letters, digits, '.', '_' and "
-		    "'-' that is not reserved and does not begin with '.'");
+		    "a tenant name of up to 64 letters, digits, '.', '_' and '-' that is not reserved and does not begin with '.'");
 	if ((arg->type == ARG_TEXT || arg->type == ARG_STRINGS) &&
 	    !tally_json_can(v))
 		return refuse_value(d, s, "UTF-8 text");
@@ -162,8 +160,7 @@ static int set_number(struct decoder *d, struct slot s, struct tally_bytes text)
 		if (!tally_duration_parse(
 			text, TALLY_DURATION_S, slot_value(s)))
 			return must_be(d, s,
-			    "a non-negative number of seconds, or a duration "
-			    "such as \"15m\" or \"30d\"");
+			    "a non-negative number of seconds, or a duration such as \"15m\" or \"30d\"");
 	} else if (!args_parse_u64(text, 10, slot_value(s))) {
 		return must_be(d, s, "a non-negative 64-bit integer");
 	}
@@ -279,13 +276,11 @@ static int check_path(struct decoder *d, struct slot s)
 		return refuse_long_path(d, s);
 	if (err && path->len && *path->p == '/')
 		return refuse_value(d, s,
-		    "a relative path: in JSON, write \"a\" for /keys/a; the "
-		    "cache and blobs have their own routes and control files, "
-		    "such as ctl/cache/cas");
+		    "a relative path: in JSON, write \"a\" for /keys/a; "
+		    "the cache and blobs have their own routes and control files, such as ctl/cache/cas");
 	if (err)
 		return refuse_value(d, s,
-		    "a relative path without empty, \".\" or \"..\" "
-		    "components");
+		    "a relative path without empty, \".\" or \"..\" components");
 	return 0;
 }
 
@@ -321,8 +316,8 @@ static int check_prefix(struct decoder *d, struct slot s)
 	if (err == TALLY_ENAMETOOLONG)
 		return refuse_long_path(d, s);
 	return refuse_value(d, s,
-	    "the beginning of a relative path without empty, \".\" or \"..\" "
-	    "components, such as \"app/\" for /keys/app/");
+	    "the beginning of a relative path without empty, \".\" or \"..\" components, "
+	    "such as \"app/\" for /keys/app/");
 }
 
 /* Return another given member of the argument's group, or NULL. */
@@ -364,8 +359,7 @@ static int check_object(struct decoder *d, const struct object *o)
 
 		if (*slot_has(s) && alternative)
 			err = tally_fail(d->msg, TALLY_EINVAL,
-			    "arguments \"%s\" and \"%s\" conflict; give only "
-			    "one",
+			    "arguments \"%s\" and \"%s\" conflict; give only one",
 			    s.arg->name, alternative->name);
 		else if (*slot_has(s) && s.arg->type == ARG_PATH)
 			err = check_path(d, s);
@@ -428,8 +422,8 @@ static int append_string(
 		return must_be(d, s, "a string");
 	if (!tally_json_unquote(json, &d->scratch))
 		return tally_fail(d->msg, TALLY_EINVAL,
-		    "\"%s\" contains \\u0000 or an unpaired surrogate; send "
-		    "binary data raw or as \"%s_base64\"",
+		    "\"%s\" contains \\u0000 or an unpaired surrogate; "
+		    "send binary data raw or as \"%s_base64\"",
 		    s.arg->name, s.arg->name);
 	return 0;
 }
@@ -618,8 +612,8 @@ static int decode_body(struct decoder *d, const struct object *o)
 		    d->in->op->name);
 	if (!tally_utf8_valid(body))
 		return tally_fail(d->msg, TALLY_EINVAL,
-		    "the JSON body is not valid UTF-8; send binary data raw "
-		    "(application/octet-stream) or as NAME_base64");
+		    "the JSON body is not valid UTF-8; "
+		    "send binary data raw (application/octet-stream) or as NAME_base64");
 	return decode_members(d, o, body);
 }
 

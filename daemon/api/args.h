@@ -27,16 +27,16 @@ struct args {
 	bool has_path;
 	bool has_traversal; /* a path was refused that has a ".." component */
 	/* The failure is due to the size, range or content of a value that
-	 * could be decoded. Any other TALLY_EINVAL means a malformed request.
-	 */
+	 * could be decoded. Any other TALLY_EINVAL means
+	 * a malformed request. */
 	bool has_bad_value;
 	const struct op_arg *target; /* NULL if the operation has none */
 };
 
 /* Decode in into *out, which must be zeroed. Strings are copied to the arena,
  * except that a raw body is referenced. Returns 0, or TALLY_EINVAL,
- * TALLY_ENAMETOOLONG or TALLY_ETOOBIG with a message that names the argument.
- */
+ * TALLY_ENAMETOOLONG or TALLY_ETOOBIG with a message that names
+ * the argument. */
 int args_decode(const struct args_input *in, struct arena *arena,
     struct args *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -96,8 +96,7 @@ static int fail_key(struct request *r, int err)
 {
 	if (err == TALLY_EAUTH)
 		return request_fail(r, err,
-		    "the API key is disabled; an administrator can enable it "
-		    "with `tally key enable`");
+		    "the API key is disabled; an administrator can enable it with `tally key enable`");
 	if (err != TALLY_ENOTFOUND)
 		return err;
 	return request_fail(
@@ -134,10 +133,8 @@ static int check_key_tenant(struct request *r)
 
 	if (before.p && !tally_bytes_eq(before, tenant))
 		return request_fail(r, TALLY_EAUTH,
-		    "this API key belongs to another tenant than the client "
-		    "has "
-		    "selected or used so far; use a key of that tenant, or "
-		    "restart the client without selecting one");
+		    "this API key belongs to another tenant than the client has selected or used so far; "
+		    "use a key of that tenant, or restart the client without selecting one");
 	(void)snprintf(line, sizeof(line), "X-Tally-Key-Tenant: %.*s\r\n",
 	    (int)tenant.len, (const char *)tenant.p);
 	http_req_add_headers(r->http, line);
@@ -157,12 +154,10 @@ static int select_tenant(struct request *r)
 		return 0;
 	if (!request_is_cluster_admin(r))
 		return request_fail(r, TALLY_EPERM,
-		    "this API key belongs to another tenant; omit "
-		    "X-Tally-Tenant");
+		    "this API key belongs to another tenant; omit X-Tally-Tenant");
 	if (!peer->is_unix && !peer->is_private)
 		return request_fail(r, TALLY_EPERM,
-		    "an administrator can select another tenant only on the "
-		    "socket and on the private listener (listen.private)");
+		    "an administrator can select another tenant only on the socket and on the private listener (listen.private)");
 	c->tenant = arena_copy(&r->arena, r->headers.tenant);
 	c->data_rate = c->event_rate = 0;
 	return 0;
@@ -259,8 +254,7 @@ static int parse_caller(struct request *r, struct cmd_caller *out)
 	}
 	if (!is_valid)
 		return request_fail(r, TALLY_EINVAL,
-		    "header X-Tally-Caller must be UID:GID[:GID,...], with at "
-		    "most %d groups",
+		    "header X-Tally-Caller must be UID:GID[:GID,...], with at most %d groups",
 		    CMD_GROUPS_MAX);
 	out->groups = arena_copy(&r->arena, tally_bytes(groups, len));
 	return 0;
@@ -390,8 +384,7 @@ static int identify_owner(struct request *r)
 		    r, TALLY_EPERM, "header X-Tally-Owner requires an API key");
 	if (r->headers.caller.p)
 		return request_fail(r, TALLY_EINVAL,
-		    "header X-Tally-Owner conflicts with X-Tally-Caller; give "
-		    "only one");
+		    "header X-Tally-Owner conflicts with X-Tally-Caller; give only one");
 	if (!parse_id(tally_bytes_cut(&v, ':'), &c->uid) ||
 	    !parse_id(v, &c->gid))
 		return request_fail(
@@ -527,12 +520,11 @@ static int identify(struct request *r)
 int auth_refuse_backups(struct request *r)
 {
 	return request_fail(r, TALLY_EPERM,
-	    "%s requires the role admin, or an API key from `tally key create "
-	    "--backups`%s",
+	    "%s requires the role admin, or an API key from `tally key create --backups`%s",
 	    r->op->name,
-	    acts_for_guest(r) ? "; on a mount, you must also be root or a "
-				"member of backup.group"
-			      : "");
+	    acts_for_guest(r)
+		? "; on a mount, you must also be root or a member of backup.group"
+		: "");
 }
 
 static int refuse_role(struct request *r, enum conf_role needed)
@@ -542,9 +534,8 @@ static int refuse_role(struct request *r, enum conf_role needed)
 
 	if (c->role == CONF_ROLE_NONE && !is_local && !c->has_key)
 		return request_fail(r, TALLY_EAUTH,
-		    "an API key is required: create one with `tally key "
-		    "create` "
-		    "and send it as \"Authorization: Bearer KEY\"");
+		    "an API key is required: "
+		    "create one with `tally key create` and send it as \"Authorization: Bearer KEY\"");
 	if (c->has_key && r->op->flags & OP_BACKUP_KEY)
 		return auth_refuse_backups(r);
 	if (c->has_key && !c->names_caller)
@@ -554,8 +545,7 @@ static int refuse_role(struct request *r, enum conf_role needed)
 		    conf_role_name(c->role));
 	return request_fail(r,
 	    c->role == CONF_ROLE_NONE ? TALLY_EAUTH : TALLY_EPERM,
-	    "%s requires the role %s, and this %s has the role %s (see %s%s in "
-	    "tally.yaml)",
+	    "%s requires the role %s, and this %s has the role %s (see %s%s in tally.yaml)",
 	    r->op->name, conf_role_name(needed),
 	    is_local || c->names_caller ? "user" : "address",
 	    conf_role_name(c->role),
@@ -578,8 +568,8 @@ int auth_client(struct request *r)
 		err = apply_key_rights(r);
 	if (err)
 		return err;
-	/* Such a key is never confined, and is meant for the public listener.
-	 */
+	/* Such a key is never confined, and is meant for
+	 * the public listener. */
 	if (c->key_backs_up && op->flags & OP_BACKUP_KEY)
 		return 0;
 	if (c->role < roles[op->role] &&
@@ -587,8 +577,7 @@ int auth_client(struct request *r)
 		return refuse_role(r, roles[op->role]);
 	if (op->role == OP_ADMIN && !peer->is_unix && !peer->is_private)
 		return request_fail(r, TALLY_EPERM,
-		    "%s is available only on the socket and on the private "
-		    "listener (listen.private in tally.yaml)",
+		    "%s is available only on the socket and on the private listener (listen.private in tally.yaml)",
 		    op->name);
 	if (c->caller.prefix.len &&
 	    (op->role == OP_ADMIN || op->flags & OP_NO_PREFIX))
@@ -597,8 +586,8 @@ int auth_client(struct request *r)
 		    op->name);
 	if (c->is_confined && !op_is_for_tenants(op))
 		return request_fail(r, TALLY_EPERM,
-		    "%s is reserved for the cluster's operator; use an API key "
-		    "of the tenant \"default\" that has no prefix",
+		    "%s is reserved for the cluster's operator; "
+		    "use an API key of the tenant \"default\" that has no prefix",
 		    op->name);
 	return 0;
 }
@@ -622,13 +611,11 @@ static int check_unverified_owner(struct request *r)
 
 	if (a->perm & (S_ISUID | S_ISGID))
 		return request_fail(r, TALLY_EPERM,
-		    "this connection may not set the set-user-ID or "
-		    "set-group-ID bit for another user");
+		    "this connection may not set the set-user-ID or set-group-ID bit for another user");
 	if ((a->has_uid && a->uid != c->uid) ||
 	    (a->has_gid && a->gid != c->gid))
 		return request_fail(r, TALLY_EPERM,
-		    "only root or an API key may set \"uid\" or "
-		    "\"gid\" for another user");
+		    "only root or an API key may set \"uid\" or \"gid\" for another user");
 	return 0;
 }
 
@@ -648,8 +635,7 @@ static int check_owner(struct request *r)
 		return check_unverified_owner(r);
 	if (a->has_uid && !is_privileged && a->uid != c->uid)
 		return request_fail(r, TALLY_EPERM,
-		    "only root, or an API key that acts for no other user, "
-		    "may set \"uid\" to another user");
+		    "only root, or an API key that acts for no other user, may set \"uid\" to another user");
 	if (a->has_gid && !is_privileged && !is_group_checked_elsewhere(r) &&
 	    !cmd_caller_in_group(&c->caller, (uint32_t)a->gid))
 		return request_fail(r, TALLY_EPERM,

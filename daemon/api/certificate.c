@@ -32,8 +32,7 @@ static void check(struct host *h, void *state)
 		    "is refused by clients, as it expired at", v->end_s);
 	else if (v->start_s > now_s)
 		alarm_raise(ALARM_CERTIFICATE,
-		    "the TLS certificate is refused by clients, as it is not "
-		    "yet valid");
+		    "the TLS certificate is refused by clients, as it is not yet valid");
 	else if (v->end_s &&
 		 v->end_s - now_s < h->opts.conf->tls.expiry_warning_s)
 		raise_alarm("expires at", v->end_s);

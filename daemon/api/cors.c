@@ -59,8 +59,8 @@ static bool is_listed(const struct conf *conf, struct tally_bytes origin)
 
 /* Return true if the page came from the address that this request was sent to.
  * The headers need not come from a trusted proxy: a page cannot set Host or
- * Sec-Fetch-Site at all, and X-Forwarded-Host only after a preflight request.
- */
+ * Sec-Fetch-Site at all, and X-Forwarded-Host only after
+ * a preflight request. */
 static bool is_same_origin(const struct conf *conf, const struct http_req *req,
     struct tally_bytes origin)
 {

@@ -49,8 +49,7 @@ static const struct {
     [H_KEY_TENANT] = {"X-Tally-Key-Tenant", 0, NULL},
     [H_OWNER] = {"X-Tally-Owner", 0, NULL},
     [H_USER] = {"X-Tally-User", 0,
-	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and "
-	"accompanied by an API key"},
+	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and accompanied by an API key"},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
     [H_JOB_FENCE] = {"X-Tally-Job-Fence", 0, "the number of a session"},
     [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},

@@ -129,8 +129,7 @@ int past_read_fail(struct request *r, struct store_txn *t,
 		return err;
 	if (until == HISTORY_EXCLUDED)
 		return request_fail(r, TALLY_ERANGE,
-		    "\"%.*s\" is excluded from the history; see `tally history "
-		    "status`",
+		    "\"%.*s\" is excluded from the history; see `tally history status`",
 		    (int)path.len, text);
 	if (until > s->past->revision)
 		return request_fail(r, TALLY_ERANGE,
@@ -139,8 +138,8 @@ int past_read_fail(struct request *r, struct store_txn *t,
 		    (int)path.len, text, until);
 	return request_fail(r, TALLY_ERANGE,
 	    "the contents of \"%.*s\" at revision %" PRIu64
-	    " were not retained: they were purged under another name, or have "
-	    "expired because they did not fit in the history",
+	    " were not retained: "
+	    "they were purged under another name, or have expired because they did not fit in the history",
 	    (int)path.len, text, s->past->revision);
 }
 
@@ -279,8 +278,8 @@ static int check_same_tenant(struct request *r, const struct past_point *point)
 	if (err || !then.id || then.created == r->view.scope.created)
 		return err;
 	return request_fail(r, TALLY_ERANGE,
-	    "%s has an earlier tenant of this name, which was deleted; only "
-	    "`tally restore` can bring its data back",
+	    "%s has an earlier tenant of this name, which was deleted; "
+	    "only `tally restore` can bring its data back",
 	    point->name);
 }
 
@@ -364,8 +363,7 @@ int past_read_rebuild(
 	spec.time_ns = p.time_ns;
 	if (!request_is_cluster_admin(r)) {
 		err = request_fail(r, TALLY_ERANGE,
-		    "%s; only a cluster administrator can read other points "
-		    "from backups or the archive",
+		    "%s; only a cluster administrator can read other points from backups or the archive",
 		    range.text);
 		return has_expired
 			   ? refuse_expired(r, spec.time_ns, spec.revision)
@@ -407,8 +405,7 @@ static int read_backup(struct request *r)
 		return request_reject(r, "rebuild", "a backup as the point");
 	if (!request_is_cluster_admin(r) && !r->client.may_back_up)
 		return request_fail(r, TALLY_EPERM,
-		    "only cluster administrators and members of backup.group "
-		    "can read a backup");
+		    "only cluster administrators and members of backup.group can read a backup");
 	return rebuild(r, r->args.common.point, NULL, on_rebuilt);
 }
 

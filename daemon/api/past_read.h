@@ -11,8 +11,8 @@
 enum {
 	/* Each rebuilt point may keep another copy of the store on disk. */
 	PAST_READS_MAX = 8,
-	/* Paths created after the point that one turn of the loop passes over.
-	 */
+	/* Paths created after the point that one turn of the loop
+	 * passes over. */
 	PAST_SKIP_MAX = 4096,
 };
 

@@ -20,8 +20,7 @@ static int fail_range(const struct history_window *w, const char *text,
 
 	if (!history_is_on(&w->state))
 		return tally_fail(msg, TALLY_ERANGE,
-		    "%s%.100s %s: the history is turned off, and covers only "
-		    "the current revision %" PRIu64,
+		    "%s%.100s %s: the history is turned off, and covers only the current revision %" PRIu64,
 		    is_revision ? "revision " : "", text, problem, w->last);
 	/* Round up, so that the time shown can be read. */
 	tally_clock_rfc3339(w->first_ns + NS_PER_MS - 1, first);
@@ -97,11 +96,9 @@ static int check_lost(const struct history_state *s, const char *text,
 	tally_clock_rfc3339(s->jump_from_ns + NS_PER_MS - 1, from);
 	tally_clock_rfc3339(s->jump_to_ns + NS_PER_MS - 1, to);
 	return tally_fail(msg, TALLY_ERANGE,
-	    "the state at %.100s is unknown: the cluster was recovered, and "
-	    "may "
-	    "have lost changes from %s to %s; the last revision that survived "
-	    "is "
-	    "%" PRIu64,
+	    "the state at %.100s is unknown: "
+	    "the cluster was recovered, and may have lost changes from %s to %s; "
+	    "the last revision that survived is %" PRIu64,
 	    text, from, to, s->jump_from);
 }
 
@@ -135,8 +132,7 @@ static int resolve(struct store_txn *t, uint32_t tenant, uint64_t key_revision,
 		    cluster_clock_ns(), &out->revision);
 	if (err == TALLY_ECLOCK)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "\"%.100s\" is ambiguous, because the clock was wrong for "
-		    "the changes after revision %" PRIu64
+		    "\"%.100s\" is ambiguous, because the clock was wrong for the changes after revision %" PRIu64
 		    "; name a revision instead (tally history --since %" PRIu64
 		    " lists them)",
 		    text, out->revision, out->revision);

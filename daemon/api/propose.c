@@ -66,67 +66,51 @@ static const char *refusal_text(const struct request *r, int err)
 {
 	switch (err) {
 	case TALLY_EINVAL:
-		return "the request is invalid for this entry, or its "
-		       "Idempotency-Key (\"id\") was used for a different "
-		       "request";
+		return "the request is invalid for this entry, "
+		       "or its Idempotency-Key (\"id\") was used for a different request";
 	case TALLY_EPERM:
 		if (r->client.caller.flags & CMD_CALLER_FOREIGN &&
 		    r->args.common.perm & (S_ISUID | S_ISGID))
-			return "permission denied; this API key may set the "
-			       "set-ID bits of directories, but not of files";
+			return "permission denied; this API key may set the set-ID bits of directories, but not of files";
 		return r->client.caller.prefix.len
-			   ? "permission denied, or the path is outside this "
-			     "API key's prefix"
+			   ? "permission denied, or the path is outside this API key's prefix"
 			   : NULL;
 	case TALLY_EAUTH:
 		return "the API key was revoked or disabled, or has expired";
 	case TALLY_ECOMPARE:
 		return "compare failed: the value has changed";
 	case TALLY_ENOKEY:
-		return "compare failed: key does not exist; create it with "
-		       "setnx";
+		return "compare failed: key does not exist; create it with setnx";
 	case TALLY_EPRECOND:
 		return r->args.common.strict_perm && !r->headers.has_if_match
-			   ? "nothing was stored, because the entry exists "
-			     "with another mode or owner; delete it, use chmod "
-			     "or chown first, or use `tally set` without --perm"
+			   ? "nothing was stored, because the entry exists with another mode or owner; "
+			     "delete it, use chmod or chown first, or use `tally set` without --perm"
 			   : NULL;
 	case TALLY_EEXIST:
 		return "key already exists";
 	case TALLY_ENOTINT:
-		return "the existing value is not a valid integer, or the sum "
-		       "does not fit in 64 bits";
+		return "the existing value is not a valid integer, or the sum does not fit in 64 bits";
 	case TALLY_ENOQUORUM:
-		return "no leader within the deadline, or it is overloaded; "
-		       "the write was not "
-		       "applied, try again";
+		return "no leader within the deadline, or it is overloaded; the write was not applied, try again";
 	case TALLY_EUNKNOWN:
-		return "outcome unknown: read the entry, or repeat the request "
-		       "with the same idempotency key";
+		return "outcome unknown: read the entry, or repeat the request with the same idempotency key";
 	case TALLY_EBUSY:
-		return "too many writes are queued; this one was not applied, "
-		       "try again";
+		return "too many writes are queued; this one was not applied, try again";
 	case TALLY_EXDEV:
-		return "too large for one atomic operation: a rename is "
-		       "limited "
-		       "to 100,000 entries and 64 MiB; move the parts one by "
-		       "one";
+		return "too large for one atomic operation: a rename is limited to 100,000 entries and 64 MiB; "
+		       "move the parts one by one";
 	case TALLY_EMLINK:
 		return "a file is limited to 128 names; make a copy instead";
 	case TALLY_ELOCKED:
-		return "the lock is held by another owner (GET lock?key= lists "
-		       "the holders)";
+		return "the lock is held by another owner (GET lock?key= lists the holders)";
 	case TALLY_EDEADLOCK:
-		return "deadlock: the holder of this lock is waiting for a "
-		       "lock "
-		       "that the caller holds; release that one first";
+		return "deadlock: the holder of this lock is waiting for a lock that the caller holds; "
+		       "release that one first";
 	case TALLY_ENOLOCK:
-		return "too many sessions, or too many locks in this session, "
-		       "on this file or in this tenant";
+		return "too many sessions, or too many locks in this session, on this file or in this tenant";
 	case TALLY_ESESSION:
 		return "the session has ended or no longer holds the lock; "
-		       "another client may have acquired it, or it is "
-		       "another tenant's";
+		       "another client may have acquired it, or it is another tenant's";
 	default:
 		return NULL;
 	}
@@ -160,8 +144,7 @@ int propose_fail_quota(struct request *r, const struct cmd_result *result)
 static int fail_newline(struct request *r, const struct cmd_result *result)
 {
 	return request_fail(r, TALLY_ECOMPARE,
-	    "compare failed: the values differ only by a trailing newline, "
-	    "which %s",
+	    "compare failed: the values differ only by a trailing newline, which %s",
 	    result->number == CMD_NEWLINE_STORED
 		? "the stored value has (echo adds one; printf does not)"
 		: "the expected value has");
@@ -179,15 +162,12 @@ static int fail_tenant(const struct write *w, int err)
 		return 0;
 	if (err == TALLY_EEXIST)
 		return request_fail(r, err,
-		    "tenant \"%.*s\" exists already, or is still being "
-		    "deleted; "
-		    "see `tally tenant list`",
+		    "tenant \"%.*s\" exists already, or is still being deleted; see `tally tenant list`",
 		    (int)name.len, (const char *)name.p);
 	return err != TALLY_EQUOTA
 		   ? 0
 		   : request_fail(r, err,
-			 "the cluster has %d tenants; remove one with `tally "
-			 "tenant delete`",
+			 "the cluster has %d tenants; remove one with `tally tenant delete`",
 			 STORE_TENANTS_MAX);
 }
 
@@ -487,8 +467,7 @@ int propose_expect_revision(
 {
 	if (r->headers.has_if_match)
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"revision\" conflicts with If-Match; give only "
-		    "one");
+		    "argument \"revision\" conflicts with If-Match; give only one");
 	cmd->flags |= CMD_F_OLD_REVISION;
 	cmd->revision = revision;
 	return 0;
@@ -529,8 +508,8 @@ struct tally_bytes propose_idempotency_key(struct request *r)
 	/* A mount's own keys are unique. */
 	if (!a->has_id)
 		return r->headers.idempotency_key;
-	/* Root holds the API key, and may repeat the write without the mount.
-	 */
+	/* Root holds the API key, and may repeat the write without
+	 * the mount. */
 	if (uid == 0)
 		return a->id;
 	if (!a->id.len || !r->client.has_key)
@@ -577,8 +556,8 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	err = hold_share(r, cmd);
 	if (err)
 		return err;
-	/* Idempotency records belong to the caller, even in an internal tenant.
-	 */
+	/* Idempotency records belong to the caller,
+	 * even in an internal tenant. */
 	cmd->caller.key_id = r->client.caller.key_id;
 	cmd->caller.alias_id = r->client.caller.alias_id;
 	cmd->caller.alias_revision = r->client.caller.alias_revision;

@@ -74,8 +74,8 @@ static bool tenant_bucket(
 
 	if (!rate || (category == METRICS_SYSTEM && request_sees_tenants(r)))
 		return false;
-	/* A throttled tenant can still inspect its limits and manage its keys.
-	 */
+	/* A throttled tenant can still inspect its limits and manage
+	 * its keys. */
 	*out = (struct bucket){
 	    .kind = category == METRICS_SYSTEM && r->space != TALLY_SPACE_BLOBS
 			? KIND_TENANT_SYSTEM

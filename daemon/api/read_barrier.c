@@ -192,8 +192,8 @@ static bool has_moved(const struct request *r, uint64_t ino)
 	return ino && is_newer(r, fsm_moved_key(buf, ino));
 }
 
-/* Report whether the response depends on the modes of the target's ancestors.
- */
+/* Report whether the response depends on the modes
+ * of the target's ancestors. */
 static bool depends_on_ancestors(const struct request *r)
 {
 	const struct fs_read_args *a = r->args.own;
@@ -343,10 +343,9 @@ static int fail_late(const struct read *rd)
 {
 	return request_fail(rd->request, TALLY_EAGAIN, "%s",
 	    rd->round || rd->needs_leader
-		? "no leader is confirmed by a majority; try again, or read "
-		  "possibly stale data with consistency=local"
-		: "this node has not yet applied the writes that this read "
-		  "must observe; try again");
+		? "no leader is confirmed by a majority; "
+		  "try again, or read possibly stale data with consistency=local"
+		: "this node has not yet applied the writes that this read must observe; try again");
 }
 
 static int check_node(struct request *r)

@@ -24,8 +24,8 @@ int read_barrier_try(struct request *r, read_report_fn *fn) TALLY_MUST_CHECK;
 /* Validate the `consistency` argument of a request that has no barrier. */
 int read_barrier_check(struct request *r) TALLY_MUST_CHECK;
 /* Return the latest time, in monotonic milliseconds, such that all writes
- * committed before it are known to be in effect here, or 0. Sends no message.
- */
+ * committed before it are known to be in effect here, or 0.
+ * Sends no message. */
 int64_t read_barrier_current_at(const struct host *h);
 
 #endif

@@ -49,8 +49,7 @@ int reply_send(struct request *r, int status, const char *type)
 {
 	if (json_finish(&r->json) == TALLY_ETOOBIG)
 		return request_fail(r, TALLY_ETOOBIG,
-		    "the response would exceed %d MiB; request less with "
-		    "\"limit\"",
+		    "the response would exceed %d MiB; request less with \"limit\"",
 		    REPLY_MAX >> 20);
 	if (!r->out.err)
 		http_reply(r->http, status, type, reply_headers(r),
@@ -181,14 +180,13 @@ void reply_error(struct request *r, int err)
 	if (err == TALLY_EACCES && !*r->msg.text && request_checks_modes(r))
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32
-		    " by the mode of the entry or of a directory above it; see "
-		    "`tally list -l`",
+		    " by the mode of the entry or of a directory above it; see `tally list -l`",
 		    r->client.caller.uid);
 	if (err == TALLY_EPERM && !*r->msg.text && request_checks_modes(r))
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32
-		    ": this needs root or the entry's owner, as does a removal "
-		    "from a top or sticky directory; see `tally list -l`",
+		    ": this needs root or the entry's owner, as does a removal from a top or sticky directory; "
+		    "see `tally list -l`",
 		    r->client.caller.uid);
 	if (err == TALLY_ENOTENANT && !*r->msg.text)
 		(void)request_fail_tenant(r,

@@ -133,8 +133,8 @@ int request_hold(
 {
 	if (!share_admits(r->share, pool, n, capacity))
 		return request_fail(r, TALLY_EBUSY,
-		    "this tenant has used up its share of the node's %s; try "
-		    "again when some of its requests have ended",
+		    "this tenant has used up its share of the node's %s; "
+		    "try again when some of its requests have ended",
 		    share_pool_name(pool));
 	share_add(r->share, pool, n);
 	r->held[pool] += n;
@@ -157,8 +157,8 @@ int request_reject(struct request *r, const char *name, const char *requires)
 int request_fail_tenant(struct request *r, struct tally_bytes name)
 {
 	return request_fail(r, TALLY_ENOTENANT,
-	    "there is no tenant \"%.*s\"; check the name, or have a cluster "
-	    "administrator run `tally tenant create %.*s`",
+	    "there is no tenant \"%.*s\"; "
+	    "check the name, or have a cluster administrator run `tally tenant create %.*s`",
 	    (int)name.len, (const char *)name.p, (int)name.len,
 	    (const char *)name.p);
 }
@@ -184,8 +184,8 @@ int request_check_prefix(struct request *r, struct tally_bytes path)
 	    (int)prefix.len, (const char *)prefix.p);
 }
 
-/* Report whether path, which may end with a slash, is a directory above prefix.
- */
+/* Report whether path, which may end with a slash,
+ * is a directory above prefix. */
 static bool is_ancestor(struct tally_bytes path, struct tally_bytes prefix)
 {
 	if (path.len >= prefix.len || !tally_bytes_starts(prefix, path))

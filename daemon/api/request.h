@@ -93,8 +93,8 @@ struct access {
 	struct key_id key;   /* the key or alias that was presented */
 	uint64_t alias_revision;
 	int64_t expires_at_ms; /* of the key; 0 = never */
-	/* Identifies the tenant, if has_seen_tenant; see fsm/tenant/tenant.h.
-	 */
+	/* Identifies the tenant, if has_seen_tenant;
+	 * see fsm/tenant/tenant.h. */
 	uint64_t tenant_created;
 	bool has_seen_tenant;
 	bool has_key;
@@ -255,8 +255,8 @@ static inline bool request_is_cluster_admin(const struct request *r)
 	return r->client.role == CONF_ROLE_ADMIN && !r->client.is_confined;
 }
 
-/* Report whether the client may administer every tenant over this connection.
- */
+/* Report whether the client may administer every tenant over
+ * this connection. */
 static inline bool request_may_administer(const struct request *r)
 {
 	const struct http_peer *peer = http_req_peer(r->http);

@@ -15,8 +15,8 @@ extern const struct service trace_service;
 /* Read the traceparent header, which the logs show even without an exporter,
  * and decide whether to sample the request. */
 void request_trace_begin(struct request *r);
-/* Export the spans "forward", "replicate" and "apply" of a finished proposal.
- */
+/* Export the spans "forward", "replicate" and "apply"
+ * of a finished proposal. */
 void request_trace_write(const struct request *r, const struct proposal *p);
 /* Export the span of a request that is about to be freed. */
 void request_trace_end(const struct request *r);

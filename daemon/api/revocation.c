@@ -86,9 +86,8 @@ static int explain_trust(
 		(void)snprintf(age, sizeof(age), "for %" PRId64 " s",
 		    (tally_clock_boot_ms() - s->confirmed_boot_ms) / MS_PER_S);
 	return tally_fail(msg, err,
-	    "cannot verify the API key: this node has not been in step with a "
-	    "majority %s; try again or use another node, and run `tally "
-	    "status` on this node's socket for the cause",
+	    "cannot verify the API key: this node has not been in step with a majority %s; "
+	    "try again or use another node, and run `tally status` on this node's socket for the cause",
 	    age);
 }
 
@@ -364,8 +363,7 @@ static void on_second(struct host *h, void *state)
 		sweep(h, s, trust);
 	if (trust == KEYS_REFUSED && s->has_refused)
 		alarm_raise(ALARM_KEYS_REFUSED,
-		    "API keys are refused, because this node cannot confirm "
-		    "them with a majority");
+		    "API keys are refused, because this node cannot confirm them with a majority");
 	s->has_refused = false;
 }
 

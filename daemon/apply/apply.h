@@ -223,8 +223,8 @@ uint64_t apply_touched(struct apply *a, struct tally_bytes key);
 uint64_t apply_access_index(struct apply *a);
 /* Return the last log index that is in effect for new requests. Reads reach
  * executed entries by a loan or a commit, so this is the executed index, unless
- * a change of access rights awaits its commit or the disk is full. Any thread.
- */
+ * a change of access rights awaits its commit or the disk is full.
+ * Any thread. */
 uint64_t apply_effective(struct apply *a);
 uint64_t apply_visible(struct apply *a);
 uint64_t apply_visible_revision(struct apply *a);

@@ -455,8 +455,8 @@ static void apply_redo(struct apply *a)
 	}
 }
 
-/* Execute a new entry, however long the disk is full, and add it to the group.
- */
+/* Execute a new entry, however long the disk is full,
+ * and add it to the group. */
 static void apply_execute(struct apply *a, struct apply_entry *e)
 {
 	const int64_t start_ns = e->batch ? tally_clock_mono_ns() : 0;
@@ -707,8 +707,8 @@ static int64_t apply_due_ns(struct apply *a)
 	const int64_t delay_ns = (int64_t)a->opts.commit_delay_us * NS_PER_US;
 	const struct apply_group *g = &a->group;
 
-	/* A reader waits, or writers wait for the group's entries to be freed.
-	 */
+	/* A reader waits, or writers wait for the group's entries
+	 * to be freed. */
 	if (a->want_index > apply_visible(a) ||
 	    apply_queue_bytes(a) >= atomic_load(&a->backlog.high_bytes))
 		return g->since_ns;
@@ -905,8 +905,7 @@ static int apply_swap_store(struct apply *a, struct tally_errmsg *msg)
 		    tally_err_text(err));
 	if (!err && relation == LINEAGE_CONFLICTS)
 		restart_now(RESTART_CONFLICT,
-		    "the leader's snapshot lacks writes that this node has "
-		    "applied");
+		    "the leader's snapshot lacks writes that this node has applied");
 	/* This reports a missing or invalid file. */
 	return store_swap(a->opts.store, a->last_index, msg);
 }

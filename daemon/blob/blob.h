@@ -35,13 +35,12 @@ enum {
 
 /* For clients, during BLOB_BUCKET_FAILING. */
 #define BLOB_OUTAGE_TEXT                                                       \
-	"the object storage for blobs (blobs.s3) is unavailable; see `tally "  \
-	"status`, and try again"
+	"the object storage for blobs (blobs.s3) is unavailable; "             \
+	"see `tally status`, and try again"
 
 /* Likewise for BLOB_VOLUME_MISSING. */
 #define BLOB_DETACHED_TEXT                                                     \
-	"this node's volume for blobs is missing; see `tally status`, or use " \
-	"another node"
+	"this node's volume for blobs is missing; see `tally status`, or use another node"
 
 struct blob;
 
@@ -81,8 +80,8 @@ bool blob_start_inventory(struct blob *b, struct chunk_inventory *s);
 /* Add members to the open object: "blobs", the first 1,000 of the "total" that
  * have a chunk that no reachable member has, and "history_chunks", the number
  * of such chunks that only the history retains. Fails with TALLY_EAGAIN instead
- * of finding none in a state that is not current. Any thread; does not block.
- */
+ * of finding none in a state that is not current. Any thread;
+ * does not block. */
 struct json_writer;
 int blob_put_lost(struct blob *b, struct json_writer *out) TALLY_MUST_CHECK;
 
@@ -92,8 +91,8 @@ enum blob_kind { BLOB_WRITES, BLOB_READS };
  * and never from within this call; a refusal by the pool is in j->err. */
 void blob_submit(struct blob *b, enum blob_kind kind, struct job *j);
 
-/* Why calls fail with TALLY_EAGAIN on this node, whatever the other members do.
- */
+/* Why calls fail with TALLY_EAGAIN on this node,
+ * whatever the other members do. */
 enum blob_outage {
 	BLOB_NO_OUTAGE,
 	BLOB_BUCKET_FAILING,

@@ -594,8 +594,8 @@ int bucket_inventory(
 	uint64_t now;
 	int err = refresh(b, &now);
 
-	/* The result holds only if nothing was condemned during the inventory.
-	 */
+	/* The result holds only if nothing was condemned during
+	 * the inventory. */
 	for (int i = 0; !err && s.generation != now; i++) {
 		if (i == ATTEMPTS)
 			return TALLY_EAGAIN;

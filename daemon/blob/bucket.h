@@ -71,8 +71,8 @@ int bucket_delete_position(
 
 struct bucket_collector {
 	tally_msec grace_ms;
-	/* Omit the listing, and the counts, if it is unlikely to find anything.
-	 */
+	/* Omit the listing, and the counts, if it is unlikely
+	 * to find anything. */
 	bool is_routine;
 	/* Append the hashes that a confirmed state refers to. */
 	int (*mark)(struct tally_buf *out, void *arg);

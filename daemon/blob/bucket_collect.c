@@ -84,8 +84,8 @@ static int rescue(struct pass *p, const struct bucket_object *o, size_t n)
 	return TALLY_ECORRUPT;
 }
 
-/* Condemn a copy that is not needed, or delete it if it is condemned already.
- */
+/* Condemn a copy that is not needed, or delete it if it is
+ * condemned already. */
 static int sweep_spare(
     struct pass *p, const struct bucket_object *o, bool is_lost)
 {

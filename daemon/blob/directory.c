@@ -77,8 +77,7 @@ static int check_owner(const char *dir, const char *owner, bool may_claim,
 	    access(data_dir_path(dir, "../node.json").s, F_OK) == 0 &&
 	    realpath(parent.s, real) && strcmp(real, owner) != 0)
 		err = tally_fail(msg, TALLY_EINVAL,
-		    "blobs.dir %s is in another node's data directory; give "
-		    "each node its own",
+		    "blobs.dir %s is in another node's data directory; give each node its own",
 		    dir);
 	else if (err == TALLY_ENOTFOUND && !may_claim)
 		err = 0;
@@ -91,8 +90,8 @@ static int check_owner(const char *dir, const char *owner, bool may_claim,
 	else if (!err && !tally_bytes_eq(
 			     tally_buf_bytes(&found), tally_bytes_str(owner)))
 		err = tally_fail(msg, TALLY_EINVAL,
-		    "blobs.dir belongs to the node in %.*s; give each node its "
-		    "own, or remove %s if the data directory has moved",
+		    "blobs.dir belongs to the node in %.*s; "
+		    "give each node its own, or remove %s if the data directory has moved",
 		    (int)found.len, (const char *)found.p, path.s);
 	tally_buf_fini(&found);
 	return err;
@@ -266,13 +265,11 @@ int blob_directory_open(const struct blob_directory *d,
 	}
 	if (node == BLOB_NODE_FOUNDING)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "%s holds the blob chunks of another cluster, which a new "
-		    "one would delete; bring back that cluster's data "
-		    "directory, join it with --join, or use an empty blobs.dir",
+		    "%s holds the blob chunks of another cluster, which a new one would delete; "
+		    "bring back that cluster's data directory, join it with --join, or use an empty blobs.dir",
 		    d->path);
 	return tally_fail(msg, TALLY_EINVAL,
-	    "%s; to take it over and delete the chunks that this cluster does "
-	    "not use, remove its file .cluster-*",
+	    "%s; to take it over and delete the chunks that this cluster does not use, remove its file .cluster-*",
 	    why.text);
 }
 
@@ -288,8 +285,7 @@ enum blob_directory_state blob_directory_watch(const struct blob_directory *d)
 		alarm_raise(ALARM_BLOB_DIR, "%s", why.text);
 	else if (state == BLOB_DIRECTORY_DETACHED)
 		alarm_raise(ALARM_BLOB_DIR,
-		    "the volume at %s is missing or was replaced, so this node "
-		    "stores no uploads",
+		    "the volume at %s is missing or was replaced, so this node stores no uploads",
 		    d->path);
 	else
 		alarm_clear(ALARM_BLOB_DIR);

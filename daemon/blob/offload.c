@@ -400,8 +400,7 @@ bool offload_check_history(struct offload *o)
 	}
 	if (foreign)
 		alarm_raise(ALARM_BUCKET_SHARED,
-		    "a copy of this cluster with other writes has used "
-		    "blobs.s3, so nothing is deleted there");
+		    "a copy of this cluster with other writes has used blobs.s3, so nothing is deleted there");
 	else if (!err)
 		alarm_clear(ALARM_BUCKET_SHARED);
 	tally_buf_fini(&found);

@@ -15,8 +15,8 @@
 #include "wire/record/chunk_patch.h"
 
 enum {
-	/* Chunks without a patch, after which a blob is regarded as rewritten.
-	 */
+	/* Chunks without a patch, after which a blob is regarded
+	 * as rewritten. */
 	MISSES_MAX = 2,
 	/* A smaller upload is not worth an early commit of the store. */
 	WAIT_SIZE_MIN = 64 << 10,

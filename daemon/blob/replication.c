@@ -812,9 +812,8 @@ bool blob_members_are_idle(struct blob *b)
 		(void)poll(NULL, 0, CLUSTER_STATUS_MS);
 	if (busy)
 		tally_log(TALLY_LOG_INFO,
-		    "deletion from the bucket postponed: a member is "
-		    "unreachable, lags, or reads chunks for a backup or the "
-		    "archive",
+		    "deletion from the bucket postponed: "
+		    "a member is unreachable, lags, or reads chunks for a backup or the archive",
 		    F_U64("member", busy), F_END);
 	return !busy;
 }

@@ -427,8 +427,8 @@ static int scan_store(struct chunk_tracker *c, struct scan *s)
 
 /* --- lookups */
 
-/* Unlike tracker_has, this lets the grace period of the history's chunks end.
- */
+/* Unlike tracker_has, this lets the grace period of the history's
+ * chunks end. */
 static bool is_stored(struct chunk_tracker *c, const uint8_t *hash)
 {
 	return chunk_exists(c->blob->chunks, hash) && !tracker_is_bad(c, hash);
@@ -673,8 +673,8 @@ static struct coverage_report count(
 	metrics_set(METRIC_BLOB_LOST_HISTORY, c->lost_past);
 	if (c->lost_past > was_past)
 		tally_log(TALLY_LOG_WARN,
-		    "no reachable member has all chunks of some earlier "
-		    "versions of blobs; current blobs are not affected",
+		    "no reachable member has all chunks of some earlier versions of blobs; "
+		    "current blobs are not affected",
 		    F_U64("lost_chunks", c->lost_past), F_END);
 	if (!c->blob->offload)
 		metrics_set(METRIC_BLOB_MISSING, absent);

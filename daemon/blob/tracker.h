@@ -47,8 +47,8 @@ struct chunk_tracker;
 enum tracker_state {
 	TRACKER_STORED,
 	TRACKER_UNCHECKED,  /* not looked up in the bucket yet */
-	TRACKER_UNMIGRATED, /* has a local replica, which is to be moved there
-			     */
+	TRACKER_UNMIGRATED, /* has a local replica,
+			     * which is to be moved there */
 	TRACKER_MISSING,
 	TRACKER_LOST, /* missing, and no reachable member has it */
 };

@@ -152,20 +152,18 @@ static int admission_explain(const struct admission_decision *d,
 		    old->id, what[d->match]);
 	case ADMISSION_WAIT_FOR_LOG:
 		return tally_fail(msg, TALLY_EBUSY,
-		    "the leader lacks writes that this node has applied; if "
-		    "this "
-		    "persists, a majority has lost data");
+		    "the leader lacks writes that this node has applied; "
+		    "if this persists, a majority has lost data");
 	case ADMISSION_DUPLICATE:
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "member %" PRIu64
-		    " (%s at %s) is running and has the same %s; stop "
-		    "it, or give this node its own %s",
+		    " (%s at %s) is running and has the same %s; stop it, or give this node its own %s",
 		    old->id, old->name, old->address, what[d->match],
 		    what[d->match]);
 	case ADMISSION_REMOVED:
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "this node was removed from the cluster; to add it again, "
-		    "start it with an empty data directory and --join");
+		    "this node was removed from the cluster; "
+		    "to add it again, start it with an empty data directory and --join");
 	case ADMISSION_CONFLICT:
 		return tally_fail(msg, TALLY_EPRECOND,
 		    "the cluster lacks writes that this node has applied");
@@ -290,8 +288,8 @@ static void admission_relay(
 	if (request.id == 0 || request.id == cl->opts.id ||
 	    (!r->is_guest && r->peer_id != j->id)) {
 		cluster_reply_text(r, TALLY_ENOQUORUM,
-		    "the cluster has no leader at the moment; if a majority is "
-		    "permanently lost, see `tally recover`");
+		    "the cluster has no leader at the moment; "
+		    "if a majority is permanently lost, see `tally recover`");
 		return;
 	}
 	msg_join_encode(j, &body);
@@ -318,12 +316,10 @@ void cluster_on_join(struct cluster *cl, struct transport_req *r)
 	else if (!sodium_is_zero(j.cluster, MSG_CLUSTER_LEN) &&
 		 memcmp(j.cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0)
 		cluster_reply_text(r, TALLY_EBUSY,
-		    "this is another cluster; joining it requires a new data "
-		    "directory");
+		    "this is another cluster; joining it requires a new data directory");
 	else if (v.is_leader && (!v.ready || node_leaving(cl->opts.node)))
 		cluster_reply_text(r, TALLY_EBUSY,
-		    "the leader is waiting for a majority to confirm the "
-		    "membership");
+		    "the leader is waiting for a majority to confirm the membership");
 	else if (v.is_leader)
 		admission_begin(cl, r, &j);
 	else

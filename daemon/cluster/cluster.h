@@ -141,8 +141,8 @@ void cluster_stop_direct(struct cluster *cl, void (*cb)(void *arg), void *arg);
 
 /* Request a membership or leadership change from the leader. Any thread; cb
  * runs once on the peer thread, with the results listed at node_change. Unless
- * m->force is set, a change that coverage.h forbids fails with TALLY_EMEMBER.
- */
+ * m->force is set, a change that coverage.h forbids fails
+ * with TALLY_EMEMBER. */
 void cluster_change_member(struct cluster *cl, const struct msg_member *m,
     void (*cb)(int err, const char *text, void *arg), void *arg);
 
@@ -161,10 +161,10 @@ struct cluster_self {
 	bool is_forming;    /* waiting for a majority of bootstrap_expect */
 	bool is_superseded; /* bootstrapped in place of an older cluster's
 			       member */
-	bool is_stale; /* lags beyond max_lag_ms, or is cut off from the leader
-			*/
-	bool is_cut_off; /* stale, and no serving leader is in contact */
-	bool is_lagging; /* stale, although a serving leader is in contact */
+	bool is_stale;      /* lags beyond max_lag_ms,
+			     * or is cut off from the leader */
+	bool is_cut_off;    /* stale, and no serving leader is in contact */
+	bool is_lagging;    /* stale, although a serving leader is in contact */
 	bool
 	    is_leader_full; /* another node leads, and lacks disks with space */
 	bool has_held_member; /* which has writes that this node lacks */

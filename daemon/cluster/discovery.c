@@ -145,8 +145,7 @@ void discovery_on_request(struct discovery *d, struct transport_req *r)
 		    r, TALLY_EAGAIN, "the node has not joined a cluster yet");
 	} else if (d->is_over || !bootstrap_is_willing(&d->facts)) {
 		cluster_reply_text(r, TALLY_EBUSY,
-		    "the node is waiting for an existing cluster, or lacks "
-		    "--bootstrap-expect");
+		    "the node is waiting for an existing cluster, or lacks --bootstrap-expect");
 	} else {
 		tally_buf_init(&body, MSG_STATUS_MAX);
 		msg_discover_encode(&d->self, &body);
@@ -253,16 +252,13 @@ static void discovery_record_sign(struct discovery *d)
 	is_new = d->facts.has_sign && !d->facts.was_member && !d->is_sign_saved;
 	if (*d->stranger && !d->known.npeers)
 		(void)tally_fail(&d->reason, TALLY_EAUTH,
-		    "a member at %s has another secret; copy DATA_DIR/secret "
-		    "from there or, for a new cluster, stop it and empty this "
-		    "data directory",
+		    "a member at %s has another secret; "
+		    "copy DATA_DIR/secret from there or, for a new cluster, stop it and empty this data directory",
 		    d->stranger);
 	else if (!*d->reason.text && !bootstrap_is_willing(&d->facts))
 		(void)tally_fail(&d->reason, TALLY_EAGAIN,
-		    "this node's address or files belong to a cluster; start "
-		    "its members or use --join, or empty the data directory "
-		    "for "
-		    "a new cluster");
+		    "this node's address or files belong to a cluster; "
+		    "start its members or use --join, or empty the data directory for a new cluster");
 	pthread_mutex_unlock(&d->lock);
 	if (is_new)
 		d->is_sign_saved =
@@ -379,8 +375,7 @@ static int discovery_join(
 	}
 	if (err == TALLY_EAGAIN && discovery_is_hopeless(d, voters, corrupt))
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "so many members have corrupt logs that no majority can "
-		    "admit this node");
+		    "so many members have corrupt logs that no majority can admit this node");
 	return err;
 }
 

@@ -41,8 +41,8 @@ void discovery_free(struct discovery *d);
 /* Handle a peer request that arrives before cluster_start. Peer thread. */
 void discovery_on_request(struct discovery *d, struct transport_req *r);
 
-/* Record a sign of a cluster; see transport_opts.on_member_seen. Peer thread.
- */
+/* Record a sign of a cluster; see transport_opts.on_member_seen.
+ * Peer thread. */
 void discovery_on_member_seen(
     struct discovery *d, const char *from, bool has_secret);
 

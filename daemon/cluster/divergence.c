@@ -89,8 +89,7 @@ static void hash_set(struct cluster *cl, struct peer_entry *e, uint64_t index,
 	if (hash == PEER_HASH_DIFFERS) {
 		metrics_add(METRIC_HASH_MISMATCHES, 1);
 		tally_log(TALLY_LOG_ERROR,
-		    "two nodes have different states at the same index; one of "
-		    "them is corrupt",
+		    "two nodes have different states at the same index; one of them is corrupt",
 		    F_U64("node_id", cl->opts.id), F_U64("other", e->id),
 		    F_U64("index", index), F_END);
 	} else if (was == PEER_HASH_DIFFERS) {
@@ -108,8 +107,8 @@ void cluster_hash_compare(struct cluster *cl, struct peer_entry *e)
 
 		if (!own)
 			continue;
-		/* A restarted member can have another state at the same index.
-		 */
+		/* A restarted member can have another state at
+		 * the same index. */
 		if (own->index >= e->hash_index)
 			hash_set(cl, e, own->index,
 			    memcmp(
@@ -166,8 +165,8 @@ void cluster_on_held(struct cluster *cl, struct peer_entry *e)
 	e->hash = PEER_HASH_UNKNOWN; /* a difference is explained */
 	pthread_mutex_unlock(&cl->lock);
 	alarm_raise(ALARM_LOST_WRITES,
-	    "node %" PRIu64 " at %s has acknowledged writes that this node "
-	    "lacks, and has stopped to preserve them",
+	    "node %" PRIu64
+	    " at %s has acknowledged writes that this node lacks, and has stopped to preserve them",
 	    e->id, e->address);
 }
 
@@ -239,8 +238,7 @@ static void divergence_act(struct cluster *cl, enum divergence_verdict verdict)
 
 	if (verdict == DIVERGENCE_HOLD && cl->opts.restart)
 		cl->opts.restart(RESTART_CONFLICT,
-		    "the other voters lack writes that this node "
-		    "has applied");
+		    "the other voters lack writes that this node has applied");
 	if (verdict != DIVERGENCE_REPAIR)
 		cl->outvoted_ms = 0;
 	else if (!cl->outvoted_ms)
@@ -266,8 +264,8 @@ void cluster_hash_tick(struct cluster *cl)
 	d = divergence_judge(cl, &v);
 	hash_refresh(cl);
 	is = d.verdict != DIVERGENCE_SERVE;
-	/* Called without a mismatch too, so that the next one is verified anew.
-	 */
+	/* Called without a mismatch too, so that the next one is
+	 * verified anew. */
 	is_verified = !cl->opts.rehash ||
 		      cl->opts.rehash(d.has_mismatch, cl->opts.rehash_arg);
 	if (!d.has_mismatch)
@@ -283,8 +281,7 @@ void cluster_hash_tick(struct cluster *cl)
 		snapshot_refuse(cl->opts.snapshot, is);
 	if (is && !was)
 		tally_log(TALLY_LOG_ERROR,
-		    "the state of this node differs from that of the other "
-		    "members; it has stopped serving",
+		    "the state of this node differs from that of the other members; it has stopped serving",
 		    F_U64("node_id", cl->opts.id), F_END);
 	divergence_act(cl, d.verdict);
 }

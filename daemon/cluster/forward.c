@@ -535,8 +535,8 @@ void cluster_on_forward(struct cluster *cl, struct transport_req *r)
 	int err = TALLY_ENOQUORUM;
 
 	/* Followers forward as soon as they know a new leader. Until its
-	 * barrier is visible, their operations wait in its queue like its own.
-	 */
+	 * barrier is visible, their operations wait in its queue like
+	 * its own. */
 	if (node_view(cl->opts.node).is_leader &&
 	    !cluster_is_diverged(&cl->state) &&
 	    cl->state.origin != CLUSTER_FORMING &&

@@ -69,8 +69,8 @@ bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
 	    "refused a clone at %s of node %" PRIu64 ", which is running at %s",
 	    address, e->id, e->address);
 	(void)tally_fail(&msg, TALLY_EMEMBER,
-	    "node %" PRIu64 " is already running at %s, so this is a clone; to "
-	    "add a node, use a new data directory and --join",
+	    "node %" PRIu64 " is already running at %s, so this is a clone; "
+	    "to add a node, use a new data directory and --join",
 	    e->id, e->address);
 	cluster_reply_text(r, TALLY_EMEMBER, msg.text);
 	return false;
@@ -78,8 +78,8 @@ bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
 
 /* --- invitations */
 
-/* An invitation is repeated after every failed poll, so its result is unused.
- */
+/* An invitation is repeated after every failed poll,
+ * so its result is unused. */
 static void on_invited(int err, struct tally_bytes body, void *arg)
 {
 	(void)err;
@@ -165,14 +165,12 @@ void cluster_on_invite(struct cluster *cl, struct transport_req *r)
 		 * operator can choose between the two. */
 		cl->invited_ms = tally_clock_mono_ms();
 		alarm_raise(ALARM_OTHER_CLUSTER,
-		    "another running cluster, with a node at %s, lists this "
-		    "node's address as a member",
+		    "another running cluster, with a node at %s, lists this node's address as a member",
 		    r->from);
 	} else if (!err && cl->opts.restart &&
 		   identity_is_replaced(cl, other)) {
 		cl->opts.restart(RESTART_OUTDATED,
-		    "the data directory is an outdated copy: this "
-		    "node has had another id since");
+		    "the data directory is an outdated copy: this node has had another id since");
 	}
 	cluster_reply_text(r, err, "");
 	free(other);
@@ -189,15 +187,13 @@ void cluster_on_foreign_member(struct cluster *cl, const char *from)
 		if (!cluster_leader(cl) &&
 		    cl->stranger_ms - cl->start_ms >= PEER_LOST_MS)
 			alarm_raise(ALARM_OTHER_SECRET,
-			    "a node at %s, which claims to be a member, has "
-			    "another secret",
+			    "a node at %s, which claims to be a member, has another secret",
 			    from);
 		return;
 	}
 	cl->invited_ms = tally_clock_mono_ms();
 	alarm_raise(ALARM_OTHER_CLUSTER,
-	    "a node at %s, which has another secret, claims that this node's "
-	    "address belongs to a member of its cluster",
+	    "a node at %s, which has another secret, claims that this node's address belongs to a member of its cluster",
 	    from);
 }
 
@@ -205,8 +201,8 @@ static void identity_superseded_tick(
     struct cluster *cl, const struct node_view *v, int64_t now_ms)
 {
 	static const char reason[] =
-	    "this node bootstrapped a new cluster at the address of a member "
-	    "of an older one, and has stopped serving";
+	    "this node bootstrapped a new cluster at the address of a member of an older one, "
+	    "and has stopped serving";
 	struct peer_saved saved;
 
 	alarm_raise(ALARM_SUPERSEDED, "%s", reason);

@@ -151,8 +151,8 @@ static void join_check_stuck(struct cluster *cl, int64_t now_ms)
 		cl->join_mark_ms = now_ms;
 		alarm_clear(ALARM_JOIN_STUCK);
 	} else if (now_ms - cl->join_mark_ms >= CLUSTER_JOIN_STUCK_MS) {
-		alarm_raise(ALARM_JOIN_STUCK, "the node was admitted, but its "
-					      "join is making no progress");
+		alarm_raise(ALARM_JOIN_STUCK,
+		    "the node was admitted, but its join is making no progress");
 	}
 }
 
@@ -165,9 +165,8 @@ void cluster_join_tick(struct cluster *cl, int64_t now_ms)
 		if (cl->opts.is_standby && v.is_voter && !cl->has_logged_role) {
 			cl->has_logged_role = true;
 			tally_log(TALLY_LOG_WARN,
-			    "role is standby, but this node is a voter; the "
-			    "setting applies only when joining, so use `tally "
-			    "member demote`",
+			    "role is standby, but this node is a voter; "
+			    "the setting applies only when joining, so use `tally member demote`",
 			    F_END);
 		}
 		return;

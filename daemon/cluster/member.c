@@ -95,28 +95,28 @@ static void change_refuse(struct cluster_change *c)
 	c->err = TALLY_EMEMBER;
 	if (c->decision.result == COVERAGE_UNKNOWN)
 		(void)snprintf(c->text, sizeof(c->text),
-		    "member %" PRIu64 " did not report which chunks of the "
-		    "blobs it has; it can become a voter once it responds",
+		    "member %" PRIu64
+		    " did not report which chunks of the blobs it has; it can become a voter once it responds",
 		    id);
 	else if (c->decision.result == COVERAGE_LAST_COPY)
 		(void)snprintf(c->text, sizeof(c->text),
-		    "member %" PRIu64 " does not respond and may have the last "
-		    "copy of %" PRIu64 " chunks of the blobs; start it, or "
-		    "delete or upload again the blobs in `tally blob lost`, or "
-		    "accept their loss with `tally member remove %" PRIu64
+		    "member %" PRIu64
+		    " does not respond and may have the last copy of %" PRIu64
+		    " chunks of the blobs; "
+		    "start it, or delete or upload again the blobs in `tally blob lost`, "
+		    "or accept their loss with `tally member remove %" PRIu64
 		    " --force`",
 		    id, n, id);
 	else if (change_is_promotion(c))
 		(void)snprintf(c->text, sizeof(c->text),
-		    "member %" PRIu64 " lacks %" PRIu64 " chunks of the blobs; "
-		    "it can become a voter once it has fetched them",
+		    "member %" PRIu64 " lacks %" PRIu64
+		    " chunks of the blobs; it can become a voter once it has fetched them",
 		    id, n);
 	else
 		(void)snprintf(c->text, sizeof(c->text),
-		    "without member %" PRIu64 ", %" PRIu64 " chunks of the "
-		    "blobs would not be on a majority of the voters; try again "
-		    "when the others are running and `tally status` shows no "
-		    "alarm chunk_missing",
+		    "without member %" PRIu64 ", %" PRIu64
+		    " chunks of the blobs would not be on a majority of the voters; "
+		    "try again when the others are running and `tally status` shows no alarm chunk_missing",
 		    id, n);
 	change_end(c);
 }
@@ -149,12 +149,11 @@ static void on_scanned(void *arg)
 
 	if (c->cluster->is_stopped || c->err == TALLY_EAGAIN) {
 		change_set(c, TALLY_ENOQUORUM,
-		    "no majority has confirmed the leader, nothing was done: "
-		    "try again");
+		    "no majority has confirmed the leader, nothing was done: try again");
 	} else if (c->err) {
 		(void)snprintf(c->text, sizeof(c->text),
-		    "cannot list the chunks of the blobs: %s; see `tally "
-		    "doctor`, or skip this check with --force",
+		    "cannot list the chunks of the blobs: %s; "
+		    "see `tally doctor`, or skip this check with --force",
 		    tally_err_text(c->err));
 	} else if (c->decision.result != COVERAGE_OK) {
 		change_refuse(c);
@@ -214,8 +213,8 @@ static bool change_needs_inventory(struct cluster_change *c)
 }
 
 /* Return the number of chunks that the member says it is still fetching. A
- * candidate asks twice per second, which must not cause an inventory each time.
- */
+ * candidate asks twice per second, which must not cause an inventory
+ * each time. */
 static uint64_t change_backlog(const struct cluster_change *c)
 {
 	const struct peer_entry *e = cluster_find_peer(c->cluster, c->m.id);
@@ -265,8 +264,8 @@ static void on_member_response(int err, struct tally_bytes body, void *arg)
 		    "no change was made: %.400s", text);
 	} else if (err == TALLY_EUNKNOWN) {
 		change_set(c, err,
-		    "the leader did not respond and the change may or may not "
-		    "be committed; check `tally cluster members`");
+		    "the leader did not respond and the change may or may not be committed; "
+		    "check `tally cluster members`");
 	}
 	change_end(c);
 }
@@ -284,8 +283,7 @@ static void on_member(void *arg)
 	request.id = cl->is_stopped ? 0 : cluster_leader(cl);
 	if (request.id == 0) {
 		change_set(c, TALLY_ENOQUORUM,
-		    "no leader is known, nothing was done: try again when "
-		    "there is one (tally cluster leader)");
+		    "no leader is known, nothing was done: try again when there is one (tally cluster leader)");
 		change_end(c);
 		return;
 	}

@@ -233,8 +233,7 @@ static void update_alarm(const struct rotation *r)
 			continue;
 		member_name(&r->members[i], name);
 		alarm_raise(ALARM_SECRET_ROTATION,
-		    "the previous secret is still accepted, because member %s "
-		    "has not stored the new one",
+		    "the previous secret is still accepted, because member %s has not stored the new one",
 		    name);
 		return;
 	}
@@ -299,8 +298,8 @@ static int start_job(
 	if (!s->is_emergency &&
 	    (was->nold == KEYRING_OLD_MAX || (was->nold && was->is_emergency)))
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "an earlier rotation is incomplete: start or remove the "
-		    "members that are down, or use an emergency rotation");
+		    "an earlier rotation is incomplete: "
+		    "start or remove the members that are down, or use an emergency rotation");
 	s->generation = MAX(
 	    was->generation + 1, (uint64_t)(tally_clock_real_ns() / NS_PER_MS));
 	s->nold = (uint8_t)MIN(was->nold + 1, KEYRING_OLD_MAX);
@@ -349,11 +348,10 @@ static void check_job(struct rotation *r)
 		    tally_fail(&job->msg, TALLY_EMEMBER,
 			"a rotation on another node has superseded this one"));
 	else if (is_late && job->state.is_emergency && !job->is_complete)
-		end_job(r, tally_fail(&job->msg, TALLY_EUNKNOWN,
-			       "the previous secret is still accepted, because "
-			       "the leader "
-			       "or a majority has not stored the new one; the "
-			       "rotation continues"));
+		end_job(r,
+		    tally_fail(&job->msg, TALLY_EUNKNOWN,
+			"the previous secret is still accepted, because the leader or a majority has not stored the new one; "
+			"the rotation continues"));
 	else if (is_late || is_settled)
 		end_job(r, 0);
 }

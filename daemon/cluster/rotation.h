@@ -30,8 +30,8 @@ struct rotation;
 struct rotation_job {
 	struct keyring_state
 	    state; /* the caller sets the secret and is_emergency */
-	/* Called once, on the rotation thread, with the following fields set.
-	 */
+	/* Called once, on the rotation thread,
+	 * with the following fields set. */
 	void (*on_done)(struct rotation_job *job);
 	int err;
 	struct tally_errmsg msg;

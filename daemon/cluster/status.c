@@ -196,8 +196,8 @@ static void status_check_rollback(
 		if (m->lags[i].id == cl->opts.id &&
 		    m->lags[i].match_index > v.last_index)
 			cl->opts.restart(RESTART_OUTDATED,
-			    "the log lacks entries that this node has "
-			    "acknowledged; the data directory was rolled back");
+			    "the log lacks entries that this node has acknowledged; "
+			    "the data directory was rolled back");
 }
 
 static void status_from_leader(struct cluster *cl, const struct msg_status *m,
@@ -220,15 +220,14 @@ static void status_from_leader(struct cluster *cl, const struct msg_status *m,
 	    cl, m->has_you ? CLUSTER_LISTED : CLUSTER_REMOVED);
 	if (!m->has_you && cl->opts.is_replacing && cl->opts.restart)
 		cl->opts.restart(RESTART_OUTDATED,
-		    "the files returned after the cluster had begun "
-		    "to replace this node");
+		    "the files returned after the cluster had begun to replace this node");
 	if (!has_changed)
 		return;
 	tally_log(!m->has_you ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    !m->has_you ? "this node was removed from the cluster and has "
-			  "stopped serving; to rejoin, start it with an "
-			  "empty data directory and --join"
-			: "this node is a member of the cluster",
+	    !m->has_you
+		? "this node was removed from the cluster and has stopped serving; "
+		  "to rejoin, start it with an empty data directory and --join"
+		: "this node is a member of the cluster",
 	    F_U64("leader_id", m->id), F_END);
 }
 
@@ -244,8 +243,7 @@ static void status_set_format(struct cluster *cl, uint32_t format)
 	    F_U64("format", format), F_END);
 	if (format > cmd_version_max())
 		tally_log(TALLY_LOG_ERROR,
-		    "this tallyd is too old for the cluster's log format; "
-		    "install a newer version",
+		    "this tallyd is too old for the cluster's log format; install a newer version",
 		    F_U64("format", format), F_U64("known", cmd_version_max()),
 		    F_END);
 }

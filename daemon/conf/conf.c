@@ -274,9 +274,8 @@ static int conf_apply(struct conf *c, const struct conf_input *in,
 		if (value && id == CONF_SOCKET && source == CONF_FROM_ENV &&
 		    strchr(value, ','))
 			err = tally_fail(msg, TALLY_EINVAL,
-			    "is a client's list of sockets, but the daemon "
-			    "listens on one; select it with -s, or unset the "
-			    "variable");
+			    "is a client's list of sockets, but the daemon listens on one; "
+			    "select it with -s, or unset the variable");
 		else if (value)
 			err = conf_set(c, id, value, source, msg);
 		if (err) {
@@ -321,8 +320,7 @@ static int conf_fill_data_dir(struct conf *c, struct tally_errmsg *msg)
 		return conf_fill_path(
 		    c, CONF_DATA_DIR, dir, "/.local/share/tally", msg);
 	return tally_fail(msg, TALLY_EINVAL,
-	    "neither XDG_DATA_HOME nor HOME is set: specify the data directory "
-	    "with -D");
+	    "neither XDG_DATA_HOME nor HOME is set: specify the data directory with -D");
 }
 
 static int conf_fill_socket(struct conf *c, struct tally_errmsg *msg)
@@ -468,13 +466,13 @@ static int conf_check_identity(
 	*id = CONF_ROLE;
 	if (*c->name && !msg_name_is_valid(c->name)) {
 		*id = CONF_NAME;
-		problem = "may contain only letters, digits, '.', '_' and '-', "
-			  "and must not be a number or start with '-'";
+		problem =
+		    "may contain only letters, digits, '.', '_' and '-', and must not be a number or start with '-'";
 	} else if (c->bootstrap_expect &&
 		   c->bootstrap_expect != conf_count_join(c)) {
 		*id = CONF_BOOTSTRAP_EXPECT;
-		problem = "requires a join list of exactly that many distinct "
-			  "addresses, the same on every node";
+		problem =
+		    "requires a join list of exactly that many distinct addresses, the same on every node";
 	} else if (!is_standby && strcmp(c->role, "voter") != 0) {
 		problem = "must be voter or standby";
 	} else if (is_standby && (!*c->join || c->bootstrap_expect)) {
@@ -630,8 +628,7 @@ static int conf_check_raft(
 	if (c->raft.heartbeat_ms <= c->raft.election_timeout_ms / 2)
 		return 0;
 	return tally_fail(msg, TALLY_EINVAL,
-	    "heartbeat_ms (%u) must be at most half of election_timeout_ms "
-	    "(%u)",
+	    "heartbeat_ms (%u) must be at most half of election_timeout_ms (%u)",
 	    c->raft.heartbeat_ms, c->raft.election_timeout_ms);
 }
 
@@ -684,8 +681,7 @@ static void conf_warn_clear_text(const char *address, enum conf_id id)
 	if (!net_external_host(address).len)
 		return;
 	tally_log(TALLY_LOG_WARN,
-	    "API keys are accepted in clear text on a non-loopback address; "
-	    "set tls.cert and tls.key",
+	    "API keys are accepted in clear text on a non-loopback address; set tls.cert and tls.key",
 	    F_STR("field", conf_fields[id].name), F_STR("address", address),
 	    F_END);
 }

@@ -110,8 +110,7 @@ static void expand(struct parser *p, const char *field, const char *text,
 		if (start[len] != '}' || len == 0 || len >= CONF_NAME_MAX ||
 		    isdigit((unsigned char)*start)) {
 			reject(p,
-			    "%s: '${' must be followed by the name of an "
-			    "environment variable and '}'",
+			    "%s: '${' must be followed by the name of an environment variable and '}'",
 			    field);
 			return;
 		}
@@ -143,8 +142,7 @@ static void parse_list(
 			expand(p, name, text, out);
 		else
 			reject(p,
-			    "each element of '%s' must be one plain value of "
-			    "at most %d bytes",
+			    "each element of '%s' must be one plain value of at most %d bytes",
 			    name, CONF_VALUE_MAX);
 	}
 }

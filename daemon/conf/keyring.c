@@ -281,8 +281,8 @@ static int read_file(struct keyring *k, struct tally_errmsg *msg)
 	    err == TALLY_EIO || err == TALLY_ETOOBIG)
 		err = tally_fail(msg,
 		    err == TALLY_EVERSION ? err : TALLY_ECORRUPT,
-		    "%s is corrupt or from a newer version: remove it, and "
-		    "configure the secret in DATA_DIR/secret of another member",
+		    "%s is corrupt or from a newer version: "
+		    "remove it, and configure the secret in DATA_DIR/secret of another member",
 		    path.s);
 	keyring_buf_fini(&data);
 	return err == TALLY_ENOTFOUND ? 0 : err;
@@ -394,8 +394,7 @@ int keyring_update(struct keyring *k, const struct keyring_state *state,
 
 	if (is_new && was_replaced(k, state->key))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "this secret has been used and replaced before; choose a "
-		    "new one");
+		    "this secret has been used and replaced before; choose a new one");
 	next = keyring_alloc();
 	*next = *k;
 	next->state = *state;

@@ -91,8 +91,7 @@ int conf_change(struct conf *c, const char *name, const char *text,
 			continue;
 		if (!conf_is_reloadable((enum conf_id)i))
 			return tally_fail(msg, TALLY_EINVAL,
-			    "%s needs a restart: set it in the configuration "
-			    "file",
+			    "%s needs a restart: set it in the configuration file",
 			    name);
 		return conf_set(
 		    c, (enum conf_id)i, text, CONF_FROM_REQUEST, msg);

@@ -22,8 +22,8 @@
 
 enum { SECRET_PATH_MAX = 1024 };
 
-static const char secret_hint[] = "generate one of at least 32 characters with "
-				  "(umask 077; openssl rand -hex 32 >FILE)";
+static const char secret_hint[] =
+    "generate one of at least 32 characters with (umask 077; openssl rand -hex 32 >FILE)";
 
 static bool secret_is_blank(uint8_t c)
 {
@@ -69,8 +69,8 @@ static int secret_check_mode(int fd, const char *path, struct tally_errmsg *msg)
 		forbidden &= ~(mode_t)S_IRGRP;
 	if (st.st_mode & forbidden)
 		return tally_fail(msg, TALLY_EPERM,
-		    "%s is accessible to other users (mode %04o): use chmod "
-		    "600, or 640 with the daemon's group",
+		    "%s is accessible to other users (mode %04o): "
+		    "use chmod 600, or 640 with the daemon's group",
 		    path, st.st_mode & 07777U);
 	return 0;
 }
@@ -163,11 +163,9 @@ static int secret_from_file(const struct secret_opts *opts,
 	}
 	return err == TALLY_ENOTFOUND
 		   ? tally_fail(msg, err,
-			 "the cluster secret is missing: copy DATA_DIR/secret "
-			 "from the first node and pass it with --secret-file, "
-			 "or store it as %s; for the systemd service, run "
-			 "`ssh MEMBER sudo tallyd-setup invite | "
-			 "sudo tallyd-setup join --force` instead",
+			 "the cluster secret is missing: "
+			 "copy DATA_DIR/secret from the first node and pass it with --secret-file, or store it as %s; "
+			 "for the systemd service, run `ssh MEMBER sudo tallyd-setup invite | sudo tallyd-setup join --force` instead",
 			 path)
 		   : err;
 }
@@ -193,8 +191,7 @@ int secret_load(
 
 	if (*opts->text && *opts->file)
 		err = tally_fail(msg, TALLY_EINVAL,
-		    "instance_secret and instance_secret_file are both set: "
-		    "remove one");
+		    "instance_secret and instance_secret_file are both set: remove one");
 	else if (*opts->text)
 		err = secret_derive(
 		    tally_bytes_str(opts->text), "the configuration", key, msg);
@@ -229,8 +226,7 @@ int secret_load_old(
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	}
 	tally_log(TALLY_LOG_WARN,
-	    "the previous secret is still accepted; remove its file once all "
-	    "nodes use the new one",
+	    "the previous secret is still accepted; remove its file once all nodes use the new one",
 	    F_STR("file", path), F_END);
 	*out_key = key;
 	return 0;

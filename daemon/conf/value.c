@@ -146,8 +146,8 @@ static int conf_set_rate(
 	free(limit);
 	if (!is_valid)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "must be {limit: N, burst: N}, or N/N, with numbers from "
-		    "%" PRIu64 " to %" PRIu64 ", not '%.*s'",
+		    "must be {limit: N, burst: N}, or N/N, with numbers from %" PRIu64
+		    " to %" PRIu64 ", not '%.*s'",
 		    f->min, f->max, CONF_SHOWN, text);
 	*(struct rate_limit *)conf_at(c, id) =
 	    (struct rate_limit){(unsigned)v, (unsigned)burst};
@@ -220,12 +220,10 @@ static int conf_check_syntax(
 		    CONF_SHOWN, text);
 	if (kind == CONF_KIND_URL && *text && !conf_is_url(text))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "must be http[s]://HOST[:PORT][/PATH], without credentials "
-		    "or a query");
+		    "must be http[s]://HOST[:PORT][/PATH], without credentials or a query");
 	if (kind == CONF_KIND_NAMES && *text && !conf_is_names(text))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "must be a comma-separated list of lower-case names, not "
-		    "'%.*s'",
+		    "must be a comma-separated list of lower-case names, not '%.*s'",
 		    CONF_SHOWN, text);
 	return 0;
 }
@@ -320,8 +318,7 @@ static int conf_set_nets(
 
 	if (!net_list_ok(text))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "must be a comma-separated list of addresses or CIDR "
-		    "ranges (10.0.0.0/8, fd00::/8), not '%.*s'",
+		    "must be a comma-separated list of addresses or CIDR ranges (10.0.0.0/8, fd00::/8), not '%.*s'",
 		    CONF_SHOWN, text);
 	free(*at);
 	*at = tally_strdup(text);
@@ -352,10 +349,7 @@ static int conf_set_origins(
 
 		if (len > conf_fields[id].max || !conf_is_origin(p, len))
 			return tally_fail(msg, TALLY_EINVAL,
-			    "must be a comma-separated list of origins without "
-			    "a "
-			    "path (https://app.example.org:8443), or *, not "
-			    "'%.*s'",
+			    "must be a comma-separated list of origins without a path (https://app.example.org:8443), or *, not '%.*s'",
 			    CONF_SHOWN, text);
 		p += len;
 	}

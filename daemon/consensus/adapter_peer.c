@@ -430,8 +430,7 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 	if (m->type == RAFT_APPEND_ENTRIES &&
 	    workarounds_contradicts(s->raft, &m->append_entries))
 		restart_now(RESTART_CONFLICT,
-		    "the leader would replace entries that this node has "
-		    "applied");
+		    "the leader would replace entries that this node has applied");
 	if (adapter_wants(s, m))
 		adapter_deliver(s, m);
 	else

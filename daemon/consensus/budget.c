@@ -144,22 +144,21 @@ int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
 	switch (p->limit) {
 	case WRITE_LIMIT_STORE:
 		return tally_fail(msg, p->err,
-		    "store full: the write would exceed max_store_bytes "
-		    "(%" PRIu64 "); delete entries, or raise it on every node",
+		    "store full: the write would exceed max_store_bytes (%" PRIu64
+		    "); delete entries, or raise it on every node",
 		    p->limit_bytes);
 	case WRITE_LIMIT_DISK:
 		return tally_fail(msg, p->err,
-		    "disk full: free disk space, or delete entries and shrink "
-		    "the history with `tally history purge PATH` or `tally "
-		    "history limits --bytes SIZE`; the write would leave the "
-		    "leader or too many voters less than min_free_bytes "
-		    "(%" PRIu64 ")",
+		    "disk full: free disk space, "
+		    "or delete entries and shrink the history with `tally history purge PATH` or `tally history limits --bytes SIZE`; "
+		    "the write would leave the leader or too many voters less than min_free_bytes (%" PRIu64
+		    ")",
 		    p->limit_bytes);
 	case WRITE_LIMIT_EXHAUSTED:
 		return tally_fail(msg, p->err,
-		    "disk full: free %" PRIu64 " MiB on the file system of the "
-		    "leader's data directory to meet min_free_bytes; the log "
-		    "cannot use free space inside the store",
+		    "disk full: free %" PRIu64
+		    " MiB on the file system of the leader's data directory to meet min_free_bytes; "
+		    "the log cannot use free space inside the store",
 		    p->limit_bytes >> 20);
 	case WRITE_LIMIT_COMMAND:
 		return tally_fail(msg, p->err,

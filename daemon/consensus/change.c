@@ -120,8 +120,7 @@ static void on_changed(struct raft_change *req, int status)
 	else if (status == RAFT_NOCONNECTION)
 		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64
-		    " does not keep up with the log and was not promoted; try "
-		    "again when it has caught up",
+		    " does not keep up with the log and was not promoted; try again when it has caught up",
 		    op->c.m.id);
 	else
 		node_op_lost(op);
@@ -226,8 +225,8 @@ static void on_transferred(struct raft_transfer *req)
 		node_op_endf(op, 0, "node %" PRIu64 " leads", target);
 	else if (leader == n->opts.id)
 		node_op_endf(op, TALLY_EAGAIN,
-		    "node %" PRIu64 " did not take over in time, this node "
-		    "still leads: try again",
+		    "node %" PRIu64
+		    " did not take over in time, this node still leads: try again",
 		    target);
 	else
 		node_op_endf(op, TALLY_EAGAIN,
@@ -267,8 +266,8 @@ static void node_transfer(struct node *n, struct node_op *op)
 		    "there is no member with id %" PRIu64, id);
 	else if (role != RAFT_VOTER)
 		node_op_endf(op, TALLY_EMEMBER,
-		    "node %" PRIu64 " is a %s: only a voter can lead, promote "
-		    "it first",
+		    "node %" PRIu64
+		    " is a %s: only a voter can lead, promote it first",
 		    id, msg_role_name((enum msg_role)role));
 	else if (!node_is_reachable(n, id))
 		node_op_endf(op, TALLY_EMEMBER,
@@ -350,8 +349,8 @@ static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
 
 	if (!q.voters) {
 		node_op_endf(op, TALLY_EMEMBER,
-		    "node %" PRIu64 " is the last voter: promote another one "
-		    "first",
+		    "node %" PRIu64
+		    " is the last voter: promote another one first",
 		    op->c.m.id);
 		return false;
 	}
@@ -363,9 +362,9 @@ static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
 		return false;
 	}
 	node_op_endf(op, TALLY_EMEMBER,
-	    "the cluster would lose its quorum: of %u voters, %u are needed "
-	    "and only %u can be reached; restart or remove the unreachable "
-	    "ones first",
+	    "the cluster would lose its quorum: "
+	    "of %u voters, %u are needed and only %u can be reached; "
+	    "restart or remove the unreachable ones first",
 	    q.voters, need, q.here);
 	return false;
 }
@@ -401,8 +400,8 @@ static void node_add(struct node *n, struct node_op *op)
 	}
 	if (role >= 0) {
 		node_op_endf(op, TALLY_EMEMBER,
-		    "node %" PRIu64 " is already a %s; a node that lost its "
-		    "data must join under a new id",
+		    "node %" PRIu64
+		    " is already a %s; a node that lost its data must join under a new id",
 		    m->id, msg_role_name((enum msg_role)role));
 		return;
 	}
@@ -432,13 +431,14 @@ static bool node_is_leaving(struct node *n, struct node_op *op)
 		return true;
 	if (next_leader && node_hand_over(n, next_leader) == 0)
 		node_op_endf(op, TALLY_EBUSY,
-		    "node %" PRIu64 " is the leader and is transferring "
-		    "leadership to node %" PRIu64 "; try again",
+		    "node %" PRIu64
+		    " is the leader and is transferring leadership to node %" PRIu64
+		    "; try again",
 		    op->c.m.id, next_leader);
 	else
 		node_op_endf(op, TALLY_EMEMBER,
-		    "node %" PRIu64 " is the leader, and no other voter can be "
-		    "reached to take over",
+		    "node %" PRIu64
+		    " is the leader, and no other voter can be reached to take over",
 		    op->c.m.id);
 	return true;
 }
@@ -517,10 +517,10 @@ static void node_promote(struct node *n, struct node_op *op)
 	if (!node_is_reachable(n, id) && !op->c.m.force) {
 		node_op_endf(op, TALLY_EMEMBER,
 		    node_role_of(n, id) == RAFT_SPARE
-			? "node %" PRIu64 " is a spare and receives no log; "
-			  "make it a standby first"
-			: "node %" PRIu64 " cannot be reached; promoting it "
-			  "would endanger the quorum",
+			? "node %" PRIu64
+			  " is a spare and receives no log; make it a standby first"
+			: "node %" PRIu64
+			  " cannot be reached; promoting it would endanger the quorum",
 		    id);
 		return;
 	}
@@ -616,8 +616,7 @@ void node_retry_op(struct node *n)
 		 * happen. */
 		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64
-		    " did not take over in time and there is no leader; check "
-		    "that a majority is running",
+		    " did not take over in time and there is no leader; check that a majority is running",
 		    n->transfer_id);
 		return;
 	}

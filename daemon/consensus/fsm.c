@@ -123,8 +123,8 @@ static void node_set_trailing(struct node *n, uint64_t index)
 	uint64_t keep = NODE_TRAILING_BYTES / mean;
 
 	/* Retained entries spare a follower that lags a little the transfer of
-	 * the whole store. libraft holds them in memory, so limit their size.
-	 */
+	 * the whole store. libraft holds them in memory,
+	 * so limit their size. */
 	if (keep > n->opts.snapshot_entries)
 		keep = n->opts.snapshot_entries;
 	if (n->truncation)
@@ -201,10 +201,10 @@ static void node_break_pin(struct node *n)
 	n->pins_broken++;
 	metrics_add(METRIC_RAFT_PINS_BROKEN, 1);
 	tally_log(is_last ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    is_last ? "log compacted during a snapshot transfer; if transfers "
-		      "keep restarting, raise raft.pinned_log_bytes"
-		    : "log compacted during a snapshot transfer; doubling the "
-		      "log limit for the next attempt",
+	    is_last
+		? "log compacted during a snapshot transfer; "
+		  "if transfers keep restarting, raise raft.pinned_log_bytes"
+		: "log compacted during a snapshot transfer; doubling the log limit for the next attempt",
 	    F_U64("bytes", n->adapter.append_bytes), F_U64("limit", max),
 	    F_END);
 }
@@ -241,8 +241,7 @@ static bool node_may_flush_long(struct node *n)
 		return false;
 	n->long_flush_at_ms = now + NODE_FLUSH_LONG_GAP_MS;
 	tally_log(TALLY_LOG_WARN,
-	    "the disk is too slow for snapshots and the log is growing; "
-	    "pausing Raft to take one",
+	    "the disk is too slow for snapshots and the log is growing; pausing Raft to take one",
 	    F_STR("file", n->opts.data_dir),
 	    F_U64("bytes", n->adapter.append_bytes),
 	    F_U64("entries", n->adapter.append_entries), F_END);

@@ -47,8 +47,8 @@ static void mark_abandon(struct node *n)
 	const struct tally_path path = data_dir_path(dir, RAFTDIR_MARK_FILE);
 
 	tally_log(TALLY_LOG_WARN,
-	    "cannot write the log mark; a loss of the newest log entries "
-	    "cannot be detected at the next start",
+	    "cannot write the log mark; "
+	    "a loss of the newest log entries cannot be detected at the next start",
 	    F_STR("file", path.s), F_ERR(err), F_END);
 	if ((unlink(path.s) < 0 && errno != ENOENT) || tally_file_sync_dir(dir))
 		tally_die("cannot remove the log mark", path.s, TALLY_EIO);
@@ -168,8 +168,7 @@ static void mark_extend(struct node *n, const struct raft_entry *e)
 		return;
 	if (m->tail.index && !lineage_may_follow(m->tail, seq))
 		restart_now(RESTART_CONFLICT,
-		    "the leader's log has other entries than this node's under "
-		    "the same term");
+		    "the leader's log has other entries than this node's under the same term");
 	m->tail = m->value.appended = lineage_position(index, seq);
 }
 
@@ -200,8 +199,7 @@ static int mark_truncate(struct raft_io *io, raft_index index)
 	if (index < n->mark.next_index &&
 	    index <= n->mark.value.committed.index)
 		restart_now(RESTART_CONFLICT,
-		    "the leader would replace entries that this node has "
-		    "applied");
+		    "the leader would replace entries that this node has applied");
 	/* libraft calls this before every append, usually to remove nothing. */
 	if (index < n->mark.next_index)
 		mark_rewind(n, index - 1);
@@ -219,8 +217,7 @@ static int mark_snapshot_put(struct raft_io *io, unsigned trailing,
 		if (snapshot->index <= n->mark.value.committed.index &&
 		    snapshot->index < n->mark.next_index)
 			restart_now(RESTART_CONFLICT,
-			    "the leader's snapshot would replace entries that "
-			    "this node has applied");
+			    "the leader's snapshot would replace entries that this node has applied");
 		mark_rewind(n, 0);
 		n->mark.next_index = snapshot->index + 1;
 	}

@@ -277,10 +277,9 @@ static void node_report_disk(
     struct node *n, const struct disk_space_now *now, bool is_stalled)
 {
 	static const char replace[] =
-	    "the disk is too full to follow the leader; if you cannot free "
-	    "space, shrink the data or `tally history limits` to fit, check "
-	    "that the other voters are healthy, stop the node, remove its "
-	    "state/data.mdb and start it";
+	    "the disk is too full to follow the leader; "
+	    "if you cannot free space, shrink the data or `tally history limits` to fit, "
+	    "check that the other voters are healthy, stop the node, remove its state/data.mdb and start it";
 	const uint64_t missing = atomic_load(&n->disk_missing);
 	const bool was_stuck = n->is_stuck;
 
@@ -292,21 +291,21 @@ static void node_report_disk(
 	if (!now->map_free)
 		alarm_raise(ALARM_DISK_FULL,
 		    "the store and its history fill their map of %" PRIu64
-		    " bytes; lower `tally history limits`, or raise "
-		    "max_store_bytes and any `ulimit -v`",
+		    " bytes; lower `tally history limits`, or raise max_store_bytes and any `ulimit -v`",
 		    n->opts.map_bytes);
 	else if (n->is_stuck)
 		alarm_raise(ALARM_DISK_FULL, "%s", replace);
 	else if (missing)
 		alarm_raise(ALARM_DISK_FULL,
-		    "%s has %" PRIu64 " bytes free; writes that add data are "
-		    "refused until you free %" PRIu64 " MiB outside the store",
+		    "%s has %" PRIu64
+		    " bytes free; writes that add data are refused until you free %" PRIu64
+		    " MiB outside the store",
 		    n->opts.data_dir, now->free, missing >> 20);
 	else if (atomic_load(&n->disk_full))
 		alarm_raise(ALARM_DISK_FULL,
-		    "%s has %" PRIu64 " bytes free; writes that add data are "
-		    "refused; deleting data helps with `tally history purge "
-		    "PATH` or `tally history limits --bytes SIZE`",
+		    "%s has %" PRIu64
+		    " bytes free; writes that add data are refused; "
+		    "deleting data helps with `tally history purge PATH` or `tally history limits --bytes SIZE`",
 		    n->opts.data_dir, now->free);
 	else
 		alarm_clear(ALARM_DISK_FULL);
@@ -333,8 +332,8 @@ static void node_check_space(struct node *n)
 	atomic_store(&n->disk_missing, n->space.missing);
 	atomic_store(&n->disk_full,
 	    n->space.is_full || v.stalled || node_log_is_full(n));
-	/* In this order, node_view never pairs an index with an older figure.
-	 */
+	/* In this order, node_view never pairs an index with
+	 * an older figure. */
 	atomic_store(&n->disk_allowance,
 	    atomic_load(&n->disk_full) ? 0 : n->space.allowance);
 	atomic_store(&n->disk_index, index);
@@ -499,9 +498,8 @@ int node_check_not_joining(const char *data_dir, struct tally_errmsg *msg)
 	if (access(path, F_OK) < 0)
 		return 0;
 	return tally_fail(msg, TALLY_EMEMBER,
-	    "%s belongs to a node that has not finished joining a "
-	    "cluster; start it with --join, or with a new data "
-	    "directory",
+	    "%s belongs to a node that has not finished joining a cluster; "
+	    "start it with --join, or with a new data directory",
 	    data_dir);
 }
 

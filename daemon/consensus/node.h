@@ -85,8 +85,8 @@ struct node_opts {
  * is copied, but its pointers must outlive the node. */
 int node_start(
     const struct node_opts *opts, struct node **out, struct tally_errmsg *msg);
-/* Return TALLY_EMEMBER if data_dir belongs to a node whose join is unfinished.
- */
+/* Return TALLY_EMEMBER if data_dir belongs to a node whose join
+ * is unfinished. */
 int node_check_not_joining(const char *data_dir, struct tally_errmsg *msg);
 /* Stop and join the thread, and fail the proposals that are not committed. The
  * log is durable and needs no shutdown. */

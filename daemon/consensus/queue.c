@@ -756,8 +756,8 @@ static void on_deferred(struct proposal *p, void *arg)
 	struct node *n = arg;
 
 	p->effect = budget_correct(p->effect, p->result.need);
-	/* A restore that was taken for a removal may have come to need space.
-	 */
+	/* A restore that was taken for a removal may have come
+	 * to need space. */
 	p->grows |= p->result.need.grows > 0;
 	p->limit = WRITE_LIMIT_BACKLOG;
 	cmd_result_fini(&p->result);

@@ -381,8 +381,8 @@ enum { WORKAROUND_PROBE = 0 };
 /* Probe mode ends only when a response raises the match index (replication.c,
  * replicationUpdate), which the response to an empty heartbeat does not. If the
  * response confirms the match index, lower that by one. libraft restores it in
- * the same step, resumes the pipeline and sends the entries that are waiting.
- */
+ * the same step, resumes the pipeline and sends the entries that
+ * are waiting. */
 static void workaround_end_probe(struct raft *r, const struct raft_message *m)
 {
 	const struct raft_append_entries_result *result =
@@ -471,8 +471,8 @@ int workarounds_barrier(
  * has begun. libraft tells it from a real one by candidate_state, even if the
  * node has meanwhile heard from its leader and that member of the union holds
  * part of a pointer (recv_request_vote_result.c). If the byte is zero, the node
- * adopts the term and so deposes the leader. Only a candidate needs a result.
- */
+ * adopts the term and so deposes the leader.
+ * Only a candidate needs a result. */
 static bool workaround_is_late_result(
     struct raft *r, const struct raft_request_vote_result *result)
 {

@@ -304,8 +304,8 @@ void http_conn_refuse(struct http_conn *c, int err, const char *text);
 /* --- Stateless parsing helpers */
 
 const char *http_method_name(enum http_method method);
-/* Percent-decode in and append it to out; TALLY_EINVAL for an invalid escape.
- */
+/* Percent-decode in and append it to out; TALLY_EINVAL for
+ * an invalid escape. */
 int http_unescape(struct tally_bytes in, struct tally_buf *out);
 /* Likewise for a value in a query, where "+" is a space (WHATWG URL Standard,
  * application/x-www-form-urlencoded). */

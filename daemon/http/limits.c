@@ -4,8 +4,8 @@
  * An eighth of max_conns is reserved for the socket, and another for the
  * private listener if there is one. A TCP connection is anonymous until it has
  * authenticated. Every client begins that way, so refusing new anonymous
- * connections would lock out valid clients too; the oldest are closed instead.
- */
+ * connections would lock out valid clients too;
+ * the oldest are closed instead. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"

@@ -230,8 +230,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
 		    c->req, (const uint8_t *)at, len, c->body_max);
 	if (rc == TALLY_EBUSY)
 		return parse_refuse(c, rc,
-		    "this tenant's requests and responses have used up its "
-		    "share of buffer_bytes; try again");
+		    "this tenant's requests and responses have used up its share of buffer_bytes; try again");
 	return rc ? parse_refuse(c, rc, tally_err_text(rc)) : 0;
 }
 

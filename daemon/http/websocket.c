@@ -139,8 +139,7 @@ int ws_accept(struct http_req *req, const char *extra,
 	if (!tally_bytes_eq(version, tally_bytes_str("13")) ||
 	    key.len != WS_KEY_LEN)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "a WebSocket needs Sec-WebSocket-Version: %d and a key of "
-		    "16 bytes",
+		    "a WebSocket needs Sec-WebSocket-Version: %d and a key of 16 bytes",
 		    WS_VERSION);
 	tally_buf_printf(&headers,
 	    "%sUpgrade: websocket\r\nConnection: Upgrade\r\n"

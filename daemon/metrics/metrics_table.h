@@ -311,8 +311,7 @@ X(BACKUP_DRILL_LAST_DURATION, GAUGE_NS,
     "Duration of the last successful restore drill.")
 X(BACKUP_RESTORABLE, GAUGE_NS, "tally_backup_restorable_timestamp_seconds",
     NULL, NULL,
-    "Unix time of the newest complete backup of all tenants in this node's "
-    "location; 0 if none.")
+    "Unix time of the newest complete backup of all tenants in this node's location; 0 if none.")
 X(BACKUP_STORED, GAUGE, "tally_backup_stored_bytes", NULL, NULL,
     "Size of this cluster's backups and archive in this node's locations.")
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Thirty days of hourly totals, derived from the metrics. The CSV rendering is
- * also the format in which they are saved (doc/dev/FORMAT.md). API thread only.
- */
+ * also the format in which they are saved (doc/dev/FORMAT.md).
+ * API thread only. */
 #ifndef TALLY_DAEMON_METRICS_TREND_H
 #define TALLY_DAEMON_METRICS_TREND_H
 

@@ -373,8 +373,7 @@ static int check_unambiguous(const struct backup_request *r,
 
 	if (r->query.kind != REPO_NAME)
 		return tally_fail(r->msg, TALLY_EINVAL,
-		    "\"latest\" cannot be deleted by that name; use its ID "
-		    "instead: %s",
+		    "\"latest\" cannot be deleted by that name; use its ID instead: %s",
 		    chosen->id);
 	if (!strcmp(r->query.name, chosen->id))
 		return 0;
@@ -391,8 +390,7 @@ static int check_unambiguous(const struct backup_request *r,
 	}
 	if (others.len)
 		err = tally_fail(r->msg, TALLY_EINVAL,
-		    "several backups have this label; use the ID instead: "
-		    "%s%.*s",
+		    "several backups have this label; use the ID instead: %s%.*s",
 		    chosen->id, (int)others.len, (const char *)others.p);
 	tally_buf_fini(&others);
 	return err;
@@ -438,9 +436,8 @@ int backups_find(const struct backup_request *r, struct repo_choice *out,
 	/* Not TALLY_EAUTH, for which the advice is to check the key. */
 	if (m->is_refused_plaintext)
 		return tally_fail(r->msg, TALLY_EINVAL,
-		    "backup %s is not encrypted, so the key cannot "
-		    "authenticate "
-		    "it; `tally backup status` shows how to read or delete it",
+		    "backup %s is not encrypted, so the key cannot authenticate it; "
+		    "`tally backup status` shows how to read or delete it",
 		    m->id);
 	return tally_fail(r->msg,
 	    m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH,

@@ -61,9 +61,9 @@ static int restore_and_check(
 		err = recovery_materialize(p, dir.s, &opts, out, msg);
 	if (!err && out->lost_chunks)
 		err = tally_fail(msg, TALLY_ENODATA,
-		    "it lacks %" PRIu64 " blob chunks that the cluster had "
-		    "lost; see `tally blob lost`, or wait for the next base if "
-		    "they have been repaired",
+		    "it lacks %" PRIu64
+		    " blob chunks that the cluster had lost; "
+		    "see `tally blob lost`, or wait for the next base if they have been repaired",
 		    out->lost_chunks);
 	if (!err)
 		err = tally_file_join(dir.s, "data.mdb", &file, msg);

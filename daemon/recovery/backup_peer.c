@@ -317,8 +317,7 @@ static void on_arrival(struct task *t)
 		    &j->msg, TALLY_EPERM, "the requester is not a member");
 	else if (err)
 		j->err = tally_fail(&j->msg, TALLY_EINVAL,
-		    "invalid backup request; the nodes may have different "
-		    "versions");
+		    "invalid backup request; the nodes may have different versions");
 	else if (s->request.op == BACKUP_REMOTE_ATTEMPTS)
 		attempts_encode(b, &s->out);
 	else if (s->request.op == BACKUP_REMOTE_FORGET)

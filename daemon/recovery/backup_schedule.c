@@ -6,8 +6,8 @@
  * yield to any writer. A shared location therefore gets one backup per period,
  * and local directories get one each. The leader does not defer to another
  * writer, because that writer may have crashed and left its lock behind. If the
- * leader is so late that another node has begun, the period gets two backups.
- */
+ * leader is so late that another node has begun,
+ * the period gets two backups. */
 #include <config.h>
 
 #include "daemon/recovery/backups_priv.h"

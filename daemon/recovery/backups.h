@@ -2,8 +2,8 @@
  *
  * The backup service. It creates backups on demand and on schedule, verifies
  * them and runs drills. It presents the backups of all sites (location.h) as
- * one list, together with those that members are taking or have failed to take.
- */
+ * one list, together with those that members are taking or have failed
+ * to take. */
 #ifndef TALLY_DAEMON_RECOVERY_BACKUPS_H
 #define TALLY_DAEMON_RECOVERY_BACKUPS_H
 

@@ -116,8 +116,7 @@ int job_undo(struct job *j, const struct cmd *cmd, bool needs_space,
 		    "this Idempotency-Key was used for a different request");
 	if (err == TALLY_EUNKNOWN)
 		return tally_fail(msg, err,
-		    "no quorum has responded, and the change was applied "
-		    "either "
-		    "completely or not at all; see `tally history`");
+		    "no quorum has responded, and the change was applied either completely or not at all; "
+		    "see `tally history`");
 	return err;
 }

@@ -119,8 +119,7 @@ static bool is_on_data_disk(const struct conf *conf, const char *directory)
 int location_no_archive(struct tally_errmsg *msg)
 {
 	return tally_fail(msg, TALLY_ENOTSUP,
-	    "this node has no archive; set archive.enabled, archive.dir or "
-	    "archive.s3");
+	    "this node has no archive; set archive.enabled, archive.dir or archive.s3");
 }
 
 int location_open(struct host *h, enum location_kind kind, bool is_patient,
@@ -140,9 +139,8 @@ int location_open(struct host *h, enum location_kind kind, bool is_patient,
 int location_error(int err, struct tally_errmsg *msg)
 {
 	if (err == TALLY_EAUTH) {
-		tally_fail_prefix(msg, "check backup.key_file, "
-				       "backup.passphrase_file and "
-				       "backup.old_key_files");
+		tally_fail_prefix(msg,
+		    "check backup.key_file, backup.passphrase_file and backup.old_key_files");
 		return TALLY_EINVAL;
 	}
 	return err == TALLY_ECONN || err == TALLY_ESTALE ? TALLY_EIO : err;
@@ -327,8 +325,8 @@ int sites_resolve(struct host *h, struct site_list *sites,
 		ancestry.count = 0;
 	else if (query->kind == REPO_REVISION && query->revision > revision)
 		return tally_fail(msg, TALLY_ERANGE,
-		    "revision %" PRIu64 " does not exist yet; the current "
-		    "revision is %" PRIu64,
+		    "revision %" PRIu64
+		    " does not exist yet; the current revision is %" PRIu64,
 		    query->revision, revision);
 	if (!own.cluster) {
 		own.cluster = store_cluster_id(h->opts.store);
@@ -355,8 +353,8 @@ int location_resolve(struct host *h, const struct repo_query *query,
 	    scheduler_flush_archive(h, FLUSH_MS, NULL) == TALLY_ESTALE &&
 	    query->kind == REPO_REVISION)
 		return tally_fail(msg, TALLY_ERANGE,
-		    "the data directory was rolled back, so a revision in the "
-		    "archive may be another state; name a time instead");
+		    "the data directory was rolled back, so a revision in the archive may be another state; "
+		    "name a time instead");
 	err = open_sites(h, query->kind == REPO_NAME ? query->name : NULL,
 	    uses_archive, true, progress, &sites, msg);
 	if (!err)
@@ -407,8 +405,8 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	if (conf->archive.enabled)
 		set_path(l, LOCATION_ARCHIVE, conf_archive_location(conf));
 	set_path(l, SLOT_DIRECTORY, conf->backup.dir);
-	/* The default directory exists from the start, for copies of backups.
-	 */
+	/* The default directory exists from the start,
+	 * for copies of backups. */
 	if (conf->source[CONF_BACKUP_DIR] == CONF_FROM_DEFAULT)
 		(void)mkdir(conf->backup.dir, 0700);
 	return conf_backup_key(conf, &l->key, msg);

@@ -123,8 +123,7 @@ int past_check_space(struct host *h, uint64_t bytes, struct tally_errmsg *msg)
 		return 0;
 	return tally_fail(msg, TALLY_EFULL,
 	    "reading a past state needs about %" PRIu64
-	    " bytes in the data directory beyond min_free_bytes; free some "
-	    "space",
+	    " bytes in the data directory beyond min_free_bytes; free some space",
 	    bytes);
 }
 
@@ -369,8 +368,8 @@ static void load(struct past *past, const char *name, struct past_waiter *w)
 	list_add_tail(&past->points, &p->node);
 	if (!parse_name(name, p))
 		err = tally_fail(&p->load.msg, TALLY_EINVAL,
-		    "\"%.100s\" is not a revision, a time such as "
-		    "2026-01-31 14:30 (UTC), or " PAST_BACKUP "ID",
+		    "\"%.100s\" is not a revision, a time such as 2026-01-31 14:30 (UTC), or " PAST_BACKUP
+		    "ID",
 		    name);
 	else if (past->loading >= LOADING_MAX)
 		err = tally_fail(&p->load.msg, TALLY_EBUSY,

@@ -52,8 +52,7 @@ static int check_idle(
 {
 	if (s->is_busy)
 		return tally_fail(msg, TALLY_EEXIST,
-		    "this node is already running a restore; wait for it to "
-		    "end");
+		    "this node is already running a restore; wait for it to end");
 	return host_check_serving(h, TALLY_ENOQUORUM, msg);
 }
 
@@ -73,8 +72,8 @@ static int check_upload(
 	if (s->upload && strcmp(s->upload, name) == 0)
 		return 0;
 	return tally_fail(msg, TALLY_ENOTFOUND,
-	    "this node has no upload \"%s\"; it may have restarted or received "
-	    "another, so upload the backup again",
+	    "this node has no upload \"%s\"; "
+	    "it may have restarted or received another, so upload the backup again",
 	    name);
 }
 
@@ -106,9 +105,8 @@ static int write_piece(struct job *j)
 	err = past_check_space(job_host(j), p->data.len, &j->msg);
 	if (err)
 		(void)tally_fail(&j->msg, err,
-		    "the data directory has no space for the upload; narrow "
-		    "the scope, or give the source to the daemon "
-		    "(ctl/restore), which needs no space for blobs");
+		    "the data directory has no space for the upload; "
+		    "narrow the scope, or give the source to the daemon (ctl/restore), which needs no space for blobs");
 	else
 		err = tally_file_write_at(
 		    s->upload_fd, p->offset, p->data, dir, &j->msg);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Finds what still has an expired state, and words the command to restore it.
- */
+/* Finds what still has an expired state, and words the command
+ * to restore it. */
 #include <config.h>
 
 #include "daemon/recovery/restore_advice.h"
@@ -16,8 +16,8 @@
 
 enum {
 	FLUSH_MS = 2000,
-	/* Of a message, with space left for a prefix, and of the advice in it.
-	 */
+	/* Of a message, with space left for a prefix,
+	 * and of the advice in it. */
 	TEXT_MAX = sizeof(struct tally_errmsg) - 32,
 	ADVICE_MAX = TEXT_MAX - 64,
 };
@@ -239,8 +239,7 @@ void restore_advise(struct host *h, const struct restore_need *need,
 		    &text, "; no archive or backup reaches back that far");
 	else if (err && !need->is_admin)
 		tally_buf_str(&text,
-		    "; a backup may have it, and the same command shows "
-		    "an administrator how to restore it");
+		    "; a backup may have it, and the same command shows an administrator how to restore it");
 	else if (err)
 		tally_buf_printf(&text, "; cannot search the backups: %.200s",
 		    *why.text ? why.text : tally_err_text(err));

@@ -119,11 +119,9 @@ static int refuse_namesake(struct restore_job *j, struct tally_bytes name,
 
 	tally_clock_rfc3339(live->created_ns, time);
 	return tally_fail(j->msg, TALLY_ECOMPARE,
-	    "tenant \"%.*s\" (created %s) is not the tenant of that name in "
-	    "%s, "
-	    "and its API keys could read that one's data; add --force to "
-	    "restore into it nevertheless, or restore other tenants with -t "
-	    "NAME",
+	    "tenant \"%.*s\" (created %s) is not the tenant of that name in %s, "
+	    "and its API keys could read that one's data; "
+	    "add --force to restore into it nevertheless, or restore other tenants with -t NAME",
 	    (int)name.len, (const char *)name.p,
 	    live->created_ns ? time : "long ago", j->source.name);
 }
@@ -331,8 +329,8 @@ static int put_chunks(
 	}
 	if (err == TALLY_ENODATA)
 		return tally_fail(j->msg, TALLY_ECORRUPT,
-		    "the blob \"%.*s\" had already lost a chunk in %s; narrow "
-		    "the scope, or restore an earlier state",
+		    "the blob \"%.*s\" had already lost a chunk in %s; "
+		    "narrow the scope, or restore an earlier state",
 		    (int)MIN(path.len, 200), (const char *)path.p,
 		    j->source.name);
 	/* The grace period of the first chunks may be running out. */
@@ -354,8 +352,8 @@ static bool is_live(
 	       tally_bytes_eq(live.value, e->value);
 }
 
-/* Report whether an item of the tenant j->preview.name can join the open part.
- */
+/* Report whether an item of the tenant j->preview.name can join
+ * the open part. */
 static bool fits_part(const struct restore_job *j, struct tally_bytes key,
     struct tally_bytes record)
 {
@@ -510,14 +508,12 @@ static int explain(struct restore_job *j, int err)
 		(void)tally_fail(j->msg, err, "this node is stopping");
 	else if (err == TALLY_ESTALE)
 		err = tally_fail(j->msg, TALLY_ECOMPARE,
-		    "clients have changed entries in the scope during each of "
-		    "%d attempts; stop them (`tally history` lists their "
-		    "changes), or narrow the scope",
+		    "clients have changed entries in the scope during each of %d attempts; "
+		    "stop them (`tally history` lists their changes), or narrow the scope",
 		    ATTEMPTS_MAX);
 	else if (err == TALLY_ENOTENANT)
 		(void)tally_fail(j->msg, err,
-		    "a tenant is being deleted; try again when `tally tenant "
-		    "list` no longer shows it");
+		    "a tenant is being deleted; try again when `tally tenant list` no longer shows it");
 	else if (err == TALLY_ETIMEDOUT)
 		err = tally_fail(j->msg, TALLY_EIO,
 		    "this node does not keep up with the cluster");
@@ -527,10 +523,10 @@ static int explain(struct restore_job *j, int err)
 		err = tally_fail(j->msg, TALLY_EIO, BLOB_OUTAGE_TEXT);
 	else if (!*j->msg->text)
 		(void)tally_fail(j->msg, err, "%s", tally_err_text(err));
-	tally_fail_prefix(j->msg, j->created_tenants
-				      ? "nothing was restored, but empty "
-					"tenants may have been created"
-				      : "nothing was restored");
+	tally_fail_prefix(j->msg,
+	    j->created_tenants
+		? "nothing was restored, but empty tenants may have been created"
+		: "nothing was restored");
 	/* Clients must not mistake a fault of the source for their own. */
 	if (err == TALLY_EAUTH)
 		return TALLY_EINVAL;

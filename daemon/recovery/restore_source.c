@@ -81,10 +81,8 @@ static int open_point(struct job *j, const struct restore_order *o,
 	err = repo_file_point(NULL, path, &opts, &s->point, &j->msg);
 	if (err == TALLY_EAUTH && opts.key && !opts.allows_plaintext)
 		return tally_fail(&j->msg, err,
-		    "this cluster has a backup key, which does not "
-		    "authenticate "
-		    "the uploaded backup; give `tally restore` that backup's "
-		    "--encryption-key-file, or --allow-plaintext");
+		    "this cluster has a backup key, which does not authenticate the uploaded backup; "
+		    "give `tally restore` that backup's --encryption-key-file, or --allow-plaintext");
 	if (err)
 		tally_fail_prefix(&j->msg, "the uploaded file");
 	/* It is the client's input that is invalid, not this node's data. */

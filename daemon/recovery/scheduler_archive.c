@@ -92,8 +92,8 @@ bool archiver_is_flushed(
 		return false;
 	if (a->view.archived < revision)
 		return false;
-	/* Without a leader, no node can tell until when a revision was current.
-	 */
+	/* Without a leader, no node can tell until when a revision
+	 * was current. */
 	return a->view.covered_ns >= ns || !sched->node.leader_id;
 }
 
@@ -222,8 +222,7 @@ int scheduler_wait_for_branch(
 		    &sched->changed, &sched->lock, TICK_MS);
 	if (sched->archiver.view.lineage == WRITER_COPY)
 		err = tally_fail(msg, TALLY_EIO,
-		    "another copy of this cluster writes to %s; see `tally "
-		    "status`",
+		    "another copy of this cluster writes to %s; see `tally status`",
 		    sched->archiver.place->path);
 	scheduler_unlock(sched);
 	return err;

@@ -67,9 +67,8 @@ static void add_remedy(
 {
 	if (err == TALLY_EFULL && *p->report.superseded.s)
 		(void)tally_fail(msg, 0,
-		    "no space is left; `tally backup prune --from %s "
-		    "--timeline "
-		    "%s` drops a superseded timeline",
+		    "no space is left; "
+		    "`tally backup prune --from %s --timeline %s` drops a superseded timeline",
 		    p->path, p->report.superseded.s);
 }
 
@@ -285,8 +284,7 @@ static void judge_age(
 		    sched->places->path);
 	else if (now_s > limit_s)
 		(void)tally_fail(msg, 0,
-		    "the newest restorable backup of all tenants in %s, %s, is "
-		    "%s old",
+		    "the newest restorable backup of all tenants in %s, %s, is %s old",
 		    sched->places->path, r->backup.id,
 		    tally_duration_format((double)(now_s - created_s)).text);
 }

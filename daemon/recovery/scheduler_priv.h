@@ -204,8 +204,8 @@ uint64_t heads_other_key(const struct repo_scheduler *sched);
 void health_update(struct repo_scheduler *sched);
 /* Return how long the oldest unarchived revision has waited. */
 tally_msec health_lag_ms(const struct repo_scheduler *sched);
-/* Return the error of a retention worker that fails or hangs, and describe it.
- */
+/* Return the error of a retention worker that fails or hangs,
+ * and describe it. */
 int health_check_retention(
     const struct scheduled_location *p, struct tally_errmsg *msg);
 

@@ -82,8 +82,8 @@ static int identify_path(
 	return err;
 }
 
-/* Return NULL unless the location is a directory, and the scheduler has begun.
- */
+/* Return NULL unless the location is a directory,
+ * and the scheduler has begun. */
 static struct scheduled_location *find_directory(
     struct host *h, enum location_kind kind)
 {
@@ -107,10 +107,8 @@ static int conclude(struct host *h, struct scheduled_location *p, int err,
 	scheduler_unlock(sched);
 	if (is_absent)
 		return tally_fail(msg, TALLY_EIO,
-		    "the volume of %s is not mounted, or that directory was "
-		    "replaced or has lost its file " MARKER_PREFIX "*; put it "
-		    "back, or run `tally backup accept` on this node to use "
-		    "what is there now",
+		    "the volume of %s is not mounted, or that directory was replaced or has lost its file " MARKER_PREFIX
+		    "*; put it back, or run `tally backup accept` on this node to use what is there now",
 		    p->path);
 	return err ? tally_fail(msg, err, "%s", why->text) : 0;
 }

@@ -95,8 +95,8 @@ static bool begins_edit(const struct search *s, const struct fsm_change *c)
 		return true;
 	if (s->shape == SHAPE_REMOVAL)
 		return !is_removal(s, &s->previous);
-	/* Below a directory, only a pause is certain to precede a deployment.
-	 */
+	/* Below a directory, only a pause is certain to precede
+	 * a deployment. */
 	if (!tally_bytes_eq(c->path, s->cmd->key))
 		return false;
 	/* An rm -r ends, or an editor writes the file that it moved away. */
@@ -270,12 +270,11 @@ static int refuse_edit(struct undo_expired *r, const struct expired_edit *e)
 		return err;
 	return tally_fail(r->msg, TALLY_ERANGE,
 	    "the state before revision %" PRIu64
-	    ", where that edit seems to begin, has expired from "
-	    "the history%s",
+	    ", where that edit seems to begin, has expired from the history%s",
 	    e->first,
-	    e->has_moved_in ? " (it renamed another path to this one, so you "
-			      "may have to restore both)"
-			    : "");
+	    e->has_moved_in
+		? " (it renamed another path to this one, so you may have to restore both)"
+		: "");
 }
 
 int expired_ask_for_time(struct undo_expired *r, int err)
@@ -283,9 +282,8 @@ int expired_ask_for_time(struct undo_expired *r, int err)
 	const struct tally_errmsg why = *r->msg;
 
 	return tally_fail(r->msg, err,
-	    "%s; those up to revision %" PRIu64 " have expired, so for one of "
-	    "them give the path and --since TIME, which shows how to restore "
-	    "it",
+	    "%s; those up to revision %" PRIu64
+	    " have expired, so for one of them give the path and --since TIME, which shows how to restore it",
 	    why.text, r->first);
 }
 
@@ -316,11 +314,9 @@ int expired_refuse_pieces(struct undo_expired *r, uint32_t tenant)
 
 	if (err != TALLY_ENOTFOUND)
 		return err ? err : refuse_edit(r, &edit);
-	return expired_ask_for_time(
-	    r, tally_fail(r->msg, TALLY_ERANGE,
-		   "the file would be left incomplete, because "
-		   "the history lacks the "
-		   "first changes of that edit"));
+	return expired_ask_for_time(r,
+	    tally_fail(r->msg, TALLY_ERANGE,
+		"the file would be left incomplete, because the history lacks the first changes of that edit"));
 }
 
 int expired_check_removal(

@@ -6,8 +6,8 @@
  *
  * The functions reveal only what the caller of the revert may see. A refusal
  * sets msg and returns its code, normally TALLY_ERANGE; otherwise they return 0
- * or a store error. They may read the whole feed, so they are for job threads.
- */
+ * or a store error. They may read the whole feed,
+ * so they are for job threads. */
 #ifndef TALLY_DAEMON_RECOVERY_UNDO_EXPIRED_H
 #define TALLY_DAEMON_RECOVERY_UNDO_EXPIRED_H
 
@@ -46,8 +46,8 @@ int expired_check_removal(struct undo_expired *r, uint32_t tenant,
 /* Refuse the command's sorted ranges, of which the first has expired. */
 int expired_refuse_ranges(
     struct undo_expired *r, uint32_t tenant) TALLY_MUST_CHECK;
-/* Offer to restore the first entry whose old contents the history has omitted.
- */
+/* Offer to restore the first entry whose old contents the history
+ * has omitted. */
 int expired_offer_contents(
     struct undo_expired *r, const struct undo_plan *p) TALLY_MUST_CHECK;
 

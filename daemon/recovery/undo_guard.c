@@ -73,8 +73,8 @@ static int step_back(
 	return err;
 }
 
-/* Return true if c has emptied its file, or has begun a new generation of it.
- */
+/* Return true if c has emptied its file, or has begun a new generation
+ * of it. */
 static bool discards_content(
     struct store_txn *t, uint32_t tenant, const struct history_change *c)
 {

@@ -88,8 +88,8 @@ static int on_session(const struct lock_session *s, void *arg)
 static void warn_of_locks(struct undo_preview *v)
 {
 	static const char introduction[] =
-	    "jobs that hold locks will not notice the restore, and can "
-	    "overwrite it; stop or restart those that use these files; see";
+	    "jobs that hold locks will not notice the restore, and can overwrite it; "
+	    "stop or restart those that use these files; see";
 	const struct tally_errmsg was = v->lock_warning;
 
 	(void)tally_fail(&v->lock_warning, 0, "%s%s `tally lock list -t %.*s`",
@@ -117,8 +117,8 @@ int undo_preview_check_locks(
 	return err;
 }
 
-/* Return true if the leader is known to refuse growth for lack of disk space.
- */
+/* Return true if the leader is known to refuse growth for lack
+ * of disk space. */
 static bool is_disk_full(struct host *h, const struct node_view *node)
 {
 	if (node->is_leader)

@@ -22,18 +22,15 @@ static const struct {
     [UNDO_BLOCKED] = {"blocked", "has a file or a directory in its way",
 	"remove that first"},
     [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
-	"wait for the holder (`tally lock list`), or have the job lock a name "
-	"elsewhere"},
+	"wait for the holder (`tally lock list`), or have the job lock a name elsewhere"},
     [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
-	"get write access to it and its directory, and join its group, or "
-	"run this as root"},
+	"get write access to it and its directory, and join its group, or run this as root"},
     [UNDO_UNRETAINED] = {"not_retained",
 	"has an expired version that the history does not retain",
 	"restore it from a backup"},
     [UNDO_UNRECORDED] = {"excluded",
 	"is excluded from the history, and would be lost",
-	"stop its writers, run `tally backup create` and restore with --saved "
-	"ID"},
+	"stop its writers, run `tally backup create` and restore with --saved ID"},
     [UNDO_DEPENDENT] = {"dependent", "depends on an entry that is skipped",
 	"resolve that conflict"},
 };
@@ -110,8 +107,8 @@ static int explain_conflict(
 		return TALLY_ECOMPARE;
 	return tally_fail(msg,
 	    which == UNDO_DENIED ? TALLY_EACCES : TALLY_ECOMPARE,
-	    "%" PRIu64 " conflict%s: %s%.*s %s; %s, or use --skip-conflicts "
-	    "to leave such entries as they are",
+	    "%" PRIu64
+	    " conflict%s: %s%.*s %s; %s, or use --skip-conflicts to leave such entries as they are",
 	    count, count == 1 ? "" : "s, of which the first", name_prefix(s),
 	    s->path_len < SHOWN_PATH_MAX ? s->path_len : SHOWN_PATH_MAX,
 	    (const char *)s->path, conflicts[which].cause,
@@ -128,23 +125,21 @@ static int explain_unrecoverable(const struct cmd *cmd,
 
 	if (s->n[UNDO_F_BY_DISK])
 		return tally_fail(msg, TALLY_EFULL,
-		    "the disks lack the space to retain what is overwritten "
-		    "(%" PRIu64
-		    " bytes), so it would be lost; first delete the large "
-		    "entries that --dry-run lists, or free other disk "
-		    "space%s%s",
+		    "the disks lack the space to retain what is overwritten (%" PRIu64
+		    " bytes), so it would be lost; "
+		    "first delete the large entries that --dry-run lists, or free other disk space%s%s",
 		    s->n[UNDO_F_NEEDED], or_save,
 		    *or_save ? " if backup.dir has space" : "");
 	if (!s->n[UNDO_F_LIMIT])
 		return tally_fail(msg, TALLY_ETOOBIG,
-		    "the history is turned off, so what is overwritten would "
-		    "be lost; turn it on (`tally history limits`)%s",
+		    "the history is turned off, so what is overwritten would be lost; "
+		    "turn it on (`tally history limits`)%s",
 		    or_save);
 	return tally_fail(msg, TALLY_ETOOBIG,
-	    "what is overwritten would not fit in the history, and would be "
-	    "lost: with the other tenants' shares it needs %" PRIu64
-	    " bytes, and %" PRIu64 " are allowed; narrow the scope, or raise "
-	    "the limit (`tally history limits`)%s",
+	    "what is overwritten would not fit in the history, and would be lost: "
+	    "with the other tenants' shares it needs %" PRIu64
+	    " bytes, and %" PRIu64
+	    " are allowed; narrow the scope, or raise the limit (`tally history limits`)%s",
 	    s->n[UNDO_F_NEEDED], s->n[UNDO_F_LIMIT], or_save);
 }
 
@@ -158,13 +153,11 @@ int undo_explain_empty(
 
 	if (!u->omits_keys && !u->omits_blobs)
 		return tally_fail(msg, TALLY_ENOTFOUND,
-		    "tenant \"%.*s\" has no keys or blobs%s%.*s, either now or "
-		    "in %s",
+		    "tenant \"%.*s\" has no keys or blobs%s%.*s, either now or in %s",
 		    (int)cmd->tenant.len, (const char *)cmd->tenant.p,
 		    len ? " at or below " : "", len, path, source);
 	return tally_fail(msg, TALLY_ENOTFOUND,
-	    "there is nothing at or below /%s/%.*s, either now or in %s; for "
-	    "%s, write /%s/%.*s",
+	    "there is nothing at or below /%s/%.*s, either now or in %s; for %s, write /%s/%.*s",
 	    u->omits_keys ? "blobs" : "keys", len, path, source, other, other,
 	    len, path);
 }
@@ -173,8 +166,7 @@ static int explain_no_match(const struct cmd *cmd, struct tally_errmsg *msg)
 {
 	if (cmd->type == CMD_REVERT)
 		return tally_fail(msg, TALLY_ENOTFOUND,
-		    "no change that you may see matches the selection; `tally "
-		    "history` lists the changes");
+		    "no change that you may see matches the selection; `tally history` lists the changes");
 	return undo_explain_empty(cmd, "the history", msg);
 }
 
@@ -184,69 +176,61 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 	switch ((enum undo_problem)s->n[UNDO_F_PROBLEM]) {
 	case UNDO_OUT_OF_RANGE:
 		return tally_fail(msg, TALLY_ERANGE,
-		    "the history no longer covers the selection; see `tally "
-		    "history status`");
+		    "the history no longer covers the selection; see `tally history status`");
 	case UNDO_IN_GAP:
 		return tally_fail(msg, TALLY_ERANGE,
-		    "the history of this path was purged or is excluded; use "
-		    "a later point, or restore it from a backup");
+		    "the history of this path was purged or is excluded; "
+		    "use a later point, or restore it from a backup");
 	case UNDO_PARTLY_IN_GAP:
 		return tally_fail(msg, TALLY_ECOMPARE,
-		    "the history of some paths in the scope was purged or is "
-		    "excluded (--dry-run lists them); add --skip-conflicts to "
-		    "leave those as they are, or restore from a backup");
+		    "the history of some paths in the scope was purged or is excluded (--dry-run lists them); "
+		    "add --skip-conflicts to leave those as they are, or restore from a backup");
 	case UNDO_NO_MATCH:
 		return explain_no_match(cmd, msg);
 	case UNDO_FOREIGN:
 		return tally_fail(msg, TALLY_ENOTFOUND,
-		    "one of the listed revisions has no recorded change of "
-		    "tenant \"%.*s\"; leave it out, or use --all-tenants if it "
-		    "is another tenant's",
+		    "one of the listed revisions has no recorded change of tenant \"%.*s\"; "
+		    "leave it out, or use --all-tenants if it is another tenant's",
 		    (int)cmd->tenant.len, (const char *)cmd->tenant.p);
 	case UNDO_HIDDEN:
 		return tally_fail(msg, TALLY_EACCES,
-		    "permission denied: a selected revision or rename has also "
-		    "changed entries that you may not read");
+		    "permission denied: "
+		    "a selected revision or rename has also changed entries that you may not read");
 	case UNDO_TOO_LARGE:
 		return tally_fail(msg, TALLY_ETOOBIG,
-		    "the selection exceeds the limits for one atomic change "
-		    "(%d changes, or fewer if modes apply; 192 MiB); narrow it "
-		    "by tenant, path or time, "
-		    "or restore offline",
+		    "the selection exceeds the limits for one atomic change (%d changes, or fewer if modes apply; 192 MiB); "
+		    "narrow it by tenant, path or time, or restore offline",
 		    UNDO_CHANGES_MAX);
 	case UNDO_HAS_CONFLICTS:
 		return explain_conflict(s, msg);
 	case UNDO_OVER_QUOTA:
 		return tally_fail(msg, TALLY_EQUOTA,
 		    "quota exceeded: the tenant would use %" PRIu64
-		    " of %" PRIu64 " bytes or entries; reduce the usage or "
-		    "raise the limit (admin/limits/set)",
+		    " of %" PRIu64
+		    " bytes or entries; reduce the usage or raise the limit (admin/limits/set)",
 		    s->n[UNDO_F_NEEDED], s->n[UNDO_F_LIMIT]);
 	case UNDO_UNRECOVERABLE:
 		return explain_unrecoverable(cmd, s, msg);
 	case UNDO_NEWER_THAN_BACKUP:
 		return tally_fail(msg, TALLY_ECOMPARE,
-		    "it would overwrite a write that is newer than the --saved "
-		    "backup, and the history could not retain it; stop the "
-		    "writers, and take another backup");
+		    "it would overwrite a write that is newer than the --saved backup, "
+		    "and the history could not retain it; "
+		    "stop the writers, and take another backup");
 	case UNDO_STORE_FULL:
 		return tally_fail(msg, TALLY_EFULL,
-		    "store full: the result would exceed max_store_bytes "
-		    "(%" PRIu64 "); delete entries, or raise it on every node",
+		    "store full: the result would exceed max_store_bytes (%" PRIu64
+		    "); delete entries, or raise it on every node",
 		    s->n[UNDO_F_LIMIT]);
 	case UNDO_DISK_FULL:
 		return tally_fail(msg, TALLY_EFULL,
-		    "disk full: the result would leave the leader or too many "
-		    "voters less than min_free_bytes; free disk space as "
-		    "`tally status` advises");
+		    "disk full: the result would leave the leader or too many voters less than min_free_bytes; "
+		    "free disk space as `tally status` advises");
 	case UNDO_UNSTORED:
 		return tally_fail(msg, TALLY_ECOMPARE,
-		    "the selection has come to include another blob in the "
-		    "meantime; run the command again");
+		    "the selection has come to include another blob in the meantime; run the command again");
 	case UNDO_UNSTAGED:
 		return tally_fail(msg, TALLY_ECOMPARE,
-		    "another restore was started in the meantime, or this one "
-		    "has stalled for 15 minutes");
+		    "another restore was started in the meantime, or this one has stalled for 15 minutes");
 	case UNDO_OK:
 	case UNDO_INVALID:
 	case UNDO_OUTDATED:
@@ -277,21 +261,18 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 	switch (s->n[UNDO_F_PROBLEM]) {
 	case UNDO_OUTDATED:
 		return tally_fail(msg, TALLY_ECOMPARE,
-		    "the prefix has changed since it was compared; review the "
-		    "differences again");
+		    "the prefix has changed since it was compared; review the differences again");
 	case UNDO_UNSTAGED:
 		return tally_fail(msg, TALLY_ECOMPARE,
-		    "the staged records have expired or are incomplete; start "
-		    "again");
+		    "the staged records have expired or are incomplete; start again");
 	case UNDO_STAGING_FULL:
 		return tally_fail(msg, TALLY_EQUOTA,
-		    "too many other directories are being applied; try again "
-		    "once they have ended, or expired after 15 minutes");
+		    "too many other directories are being applied; "
+		    "try again once they have ended, or expired after 15 minutes");
 	case UNDO_TOO_LARGE:
 		return tally_fail(msg, TALLY_ETOOBIG,
-		    "the directory is too large for one revision (%d entries, "
-		    "1 GiB of keys, or %d MiB of changed ones); apply its "
-		    "subdirectories one by one, or use blobs",
+		    "the directory is too large for one revision (%d entries, 1 GiB of keys, or %d MiB of changed ones); "
+		    "apply its subdirectories one by one, or use blobs",
 		    UNDO_CHANGES_MAX, UNDO_TREE_BYTES_MAX >> 20);
 	case UNDO_INVALID:
 		return tally_fail(msg, TALLY_EINVAL,
@@ -330,8 +311,7 @@ static void format_undo(const struct cmd *cmd, const struct undo_summary *s,
 			: "");
 	else if (saved)
 		tally_buf_printf(text,
-		    "tally restore %s --saved \"$(tally backup "
-		    "create)\"",
+		    "tally restore %s --saved \"$(tally backup create)\"",
 		    saved);
 	if (text->len && cmd->tenant.len &&
 	    !(s->n[UNDO_F_IS_RECORDED] && tally_tenant_is_default(cmd->tenant)))
@@ -373,9 +353,9 @@ void undo_explain_incomplete(const struct cmd *cmd,
 	if (revision)
 		format_undo(cmd, s, revision, saved, &undo);
 	(void)tally_fail(out, TALLY_ECORRUPT,
-	    "%" PRIu64 " lost blob chunks cannot be restored from this "
-	    "source, but everything else was restored; `tally blob lost` "
-	    "lists the blobs, which an earlier backup may repair%s%.*s",
+	    "%" PRIu64
+	    " lost blob chunks cannot be restored from this source, but everything else was restored; "
+	    "`tally blob lost` lists the blobs, which an earlier backup may repair%s%.*s",
 	    lost_chunks, undo.len ? "; to undo this: " : "", (int)undo.len,
 	    undo.len ? (const char *)undo.p : "");
 	tally_buf_fini(&undo);
@@ -393,9 +373,9 @@ void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
 	if (!revision && !s->n[UNDO_F_PROBLEM] &&
 	    undo_changes(s) > LARGE_CHANGE)
 		json_strf(out, "pause_warning",
-		    "%" PRIu64 " entries would change in one step. All "
-		    "clients will wait for it, which takes seconds for every "
-		    "100,000 entries, and their locks may expire meanwhile",
+		    "%" PRIu64 " entries would change in one step. "
+		    "All clients will wait for it, which takes seconds for every 100,000 entries, "
+		    "and their locks may expire meanwhile",
 		    undo_changes(s));
 	if (!revision)
 		return;

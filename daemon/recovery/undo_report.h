@@ -17,8 +17,8 @@ struct undo_list {
 };
 
 void undo_list_init(struct undo_list *l);
-/* Add the item of that tenant. Only its key, action, kinds and conflict count.
- */
+/* Add the item of that tenant. Only its key, action,
+ * kinds and conflict count. */
 void undo_list_add(
     struct undo_list *l, struct tally_bytes tenant, const struct undo_item *i);
 /* Complete the list, and add it as a member to the open object. */
@@ -36,8 +36,8 @@ int undo_explain_empty(
 int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg);
 
 /* Append the counts to an object that has begun. Unless revision is 0, add it
- * and the command that undoes it; saved is the backup that cmd names, or NULL.
- */
+ * and the command that undoes it; saved is the backup that cmd names,
+ * or NULL. */
 void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out);
 /* Describe a restore that has left lost_chunks unreadable, with the command

@@ -113,8 +113,8 @@ static const uint8_t *inspect_cluster(
 	return f->mark.node_id ? f->mark.cluster_id : m->cluster;
 }
 
-/* Fail if the log and the rest of the directory belong to different clusters.
- */
+/* Fail if the log and the rest of the directory belong
+ * to different clusters. */
 static int inspect_owner(
     const struct findings *f, const uint8_t *cluster, struct tally_errmsg *why)
 {
@@ -123,8 +123,8 @@ static int inspect_owner(
 	if (f->mark.node_id &&
 	    memcmp(f->mark.cluster_id, cluster, MSG_CLUSTER_LEN) != 0)
 		return tally_fail(why, TALLY_EEXIST,
-		    "the store %s belongs to another cluster than "
-		    "%s/" RAFTDIR_MARK_FILE "; put back this node's own store",
+		    "the store %s belongs to another cluster than %s/" RAFTDIR_MARK_FILE
+		    "; put back this node's own store",
 		    f->store_path, f->dir);
 	return dir_owner_check(f->raft_dir, cluster, why) == TALLY_EEXIST
 		   ? TALLY_EEXIST
@@ -152,8 +152,8 @@ static void inspect_membership(
 	if (!f->id_err && f->log.last_index && inspect_id_is_outvoted(f, m))
 		f->id_err = tally_fail(&f->id_msg, TALLY_ECORRUPT,
 		    "%s/node.json names node %" PRIu64
-		    ", but the log belongs to "
-		    "node %" PRIu64 ": correct the file",
+		    ", but the log belongs to node %" PRIu64
+		    ": correct the file",
 		    f->dir, f->node_id, m->self);
 	/* Without a store or a log, the mark is left over from a wipe. */
 	if ((!f->id_err || f->mark.node_id) &&
@@ -291,8 +291,7 @@ static void inspect_explain(const struct findings *f,
 		break;
 	case DEFECT_LOG_MISSING:
 		(void)tally_fail(why, 0,
-		    "raft log %s is empty: the log was lost, or its volume is "
-		    "not mounted",
+		    "raft log %s is empty: the log was lost, or its volume is not mounted",
 		    f->raft_dir);
 		break;
 	case DEFECT_LOG:
@@ -301,9 +300,7 @@ static void inspect_explain(const struct findings *f,
 			    f->raft_dir, log->file, log->why);
 		else
 			(void)tally_fail(why, 0,
-			    "raft log %s: the snapshot is corrupt or belongs "
-			    "to "
-			    "another store",
+			    "raft log %s: the snapshot is corrupt or belongs to another store",
 			    f->raft_dir);
 		break;
 	case DEFECT_MISMATCH:
@@ -322,10 +319,8 @@ static void inspect_explain(const struct findings *f,
 		break;
 	case DEFECT_EMPTIED:
 		(void)tally_fail(why, 0,
-		    "%s has lost its store and its log, which had reached "
-		    "entry "
-		    "%" PRIu64 "; put back state/ and raft/, restore a backup, "
-		    "or use a new data directory to start empty",
+		    "%s has lost its store and its log, which had reached entry %" PRIu64
+		    "; put back state/ and raft/, restore a backup, or use a new data directory to start empty",
 		    f->dir, f->mark.last_index);
 		break;
 	}
@@ -364,19 +359,16 @@ static int inspect_refuse(const struct findings *f, const struct conf *conf,
 		return tally_fail(msg, f->id_err, "%s", f->id_msg.text);
 	if (inspect_others(&result->member, MSG_ROLE_VOTER))
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s; start this node with --listen-peer, so that the other "
-		    "voters can repair it",
+		    "%s; start this node with --listen-peer, so that the other voters can repair it",
 		    reason);
 	if (*conf->listen.peer && !f->log.conf.n && !result->member.format)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s; if this node's cluster is still running, rejoin it "
-		    "with "
-		    "a new data directory and --join; otherwise run "
-		    "`tally recover -D %s` or restore a backup",
+		    "%s; if this node's cluster is still running, rejoin it with a new data directory and --join; "
+		    "otherwise run `tally recover -D %s` or restore a backup",
 		    reason, f->dir);
 	return tally_fail(msg, TALLY_ECORRUPT,
-	    "%s; there is no other voter to repair this node from, so run "
-	    "`tally recover -D %s` or restore a backup",
+	    "%s; there is no other voter to repair this node from, "
+	    "so run `tally recover -D %s` or restore a backup",
 	    reason, f->dir);
 }
 

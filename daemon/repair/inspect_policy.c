@@ -78,8 +78,8 @@ struct inspect_decision inspect_decide(const struct inspect_facts *f)
 		    f->is_log_complete && f->last_index ? INSPECT_BAD_STORE
 							: INSPECT_BAD_LOG,
 		    in_store);
-	/* It would serve as a new cluster, and collect its chunks as garbage.
-	 */
+	/* It would serve as a new cluster, and collect its chunks
+	 * as garbage. */
 	if (f->store == INSPECT_STORE_ABSENT && f->had_log && !f->has_peers &&
 	    !f->has_join_option)
 		return (struct inspect_decision){

@@ -24,8 +24,8 @@
 
 enum { QUARANTINE_KEEP_S = 86400, QUARANTINE_REASON_MAX = 1024 };
 
-/* The directories that can hold a quarantine, relative to the data directory.
- */
+/* The directories that can hold a quarantine,
+ * relative to the data directory. */
 static const char *const places[] = {"", "/state", "/raft"};
 
 enum { PLACE_TOP, PLACE_STATE, PLACE_RAFT, PLACES };
@@ -263,8 +263,7 @@ bool quarantine_tick(const char *data_dir, bool is_replaced, bool *is_failing)
 
 	if (err && !*is_failing)
 		tally_log(TALLY_LOG_WARN,
-		    "no chunks are collected until the data directory can be "
-		    "searched for files that a repair has set aside",
+		    "no chunks are collected until the data directory can be searched for files that a repair has set aside",
 		    F_STR("error", msg.text), F_END);
 	*is_failing = err != 0;
 	/* A failed search does not show that the operator has removed them. */

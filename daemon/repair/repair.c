@@ -47,8 +47,7 @@ static void repair_announce(const struct inspection *inspection)
 		alarm_raise(ALARM_LOST_WRITES, "%s", reason);
 		tally_log(TALLY_LOG_ERROR,
 		    "a majority of the voters has lost acknowledged writes; "
-		    "this "
-		    "node has stopped and retains its files",
+		    "this node has stopped and retains its files",
 		    F_STR("reason", reason),
 		    F_STR("hint", alarm_action(alarm_name(ALARM_LOST_WRITES))),
 		    F_END);
@@ -57,10 +56,8 @@ static void repair_announce(const struct inspection *inspection)
 	alarm_raise(ALARM_CORRUPT, "%s", reason);
 	tally_log(TALLY_LOG_ERROR,
 	    inspection->verdict == INSPECT_BAD_LOG
-		? "not serving or voting until the cluster admits this node "
-		  "again"
-		: "not serving or voting until another member supplies a "
-		  "snapshot",
+		? "not serving or voting until the cluster admits this node again"
+		: "not serving or voting until another member supplies a snapshot",
 	    F_STR("reason", reason),
 	    F_STR("hint", alarm_action(alarm_name(ALARM_CORRUPT))), F_END);
 }
@@ -180,9 +177,8 @@ static uint64_t repair_find_source(
 			     m.relation == LINEAGE_CONFLICTS;
 	}
 	if (2 * conflicts > voters)
-		restart_now(RESTART_CONFLICT, "the store is corrupt, and the "
-					      "other voters lack writes that "
-					      "this node has applied");
+		restart_now(RESTART_CONFLICT,
+		    "the store is corrupt, and the other voters lack writes that this node has applied");
 	if (!candidates)
 		s->hopeless = hopeless + 1;
 	return 0;
@@ -233,8 +229,7 @@ static int repair_fetch(
 		if (search.hopeless >= REPAIR_HOPELESS_SEARCHES)
 			return tally_fail(msg, TALLY_ECORRUPT,
 			    "%s; no other member has an intact store either, "
-			    "so run `tally recover -D %s` on one node, or "
-			    "restore a backup",
+			    "so run `tally recover -D %s` on one node, or restore a backup",
 			    o->inspection->reason.text, o->conf->data_dir);
 		if (source)
 			snapshot_fetch(snapshot, source, index ? index : 1);
@@ -300,13 +295,11 @@ static int repair_request_admission(const struct repair_opts *o,
 	int err = discovery_run(o->discovery, out, &why);
 
 	if (err == TALLY_EPRECOND)
-		restart_now(RESTART_CONFLICT, "the log is unusable, and the "
-					      "cluster lacks writes that this "
-					      "node has applied");
+		restart_now(RESTART_CONFLICT,
+		    "the log is unusable, and the cluster lacks writes that this node has applied");
 	if (err == TALLY_ECORRUPT)
 		return tally_fail(msg, err,
-		    "%s; %s: run `tally recover -D %s` on one node, or restore "
-		    "a backup",
+		    "%s; %s: run `tally recover -D %s` on one node, or restore a backup",
 		    o->inspection->reason.text, why.text, o->conf->data_dir);
 	return err ? tally_fail(msg, err, "%s", why.text) : 0;
 }

@@ -217,8 +217,7 @@ static void scrub_rewrite(struct scrub *s, const char *path)
 	if (err) {
 		s->rewrite_ms = tally_clock_mono_ms() + SCRUB_REWRITE_MS;
 		alarm_raise(ALARM_STORE_DELETED,
-		    "the store file was deleted and cannot be written again: "
-		    "%s",
+		    "the store file was deleted and cannot be written again: %s",
 		    tally_err_text(err));
 	} else {
 		tally_log(TALLY_LOG_WARN,

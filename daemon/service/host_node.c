@@ -14,8 +14,8 @@
 #include "daemon/util/disk_watch.h"
 
 const char host_removed[] =
-    "this node is no longer a member of its cluster; to add it again, start it "
-    "with a new data directory and --join";
+    "this node is no longer a member of its cluster; "
+    "to add it again, start it with a new data directory and --join";
 
 const char host_spare[] = "this node is a spare and has no copy of the data";
 
@@ -24,25 +24,23 @@ const char *host_refusal(struct host *h)
 	const struct cluster_self self = cluster_self(h->parts.cluster);
 
 	if (!h->parts.node && h->opts.wait == HOST_WAITS_FOR_OPERATOR)
-		return "this node has acknowledged writes that its cluster has "
-		       "lost, so it has stopped serving; see `tally doctor`";
+		return "this node has acknowledged writes that its cluster has lost, so it has stopped serving; "
+		       "see `tally doctor`";
 	if (!h->parts.node && h->opts.wait == HOST_WAITS_FOR_REPAIR)
-		return "this node's files are corrupt or missing, and it is "
-		       "waiting for its repair; see `tally doctor`";
+		return "this node's files are corrupt or missing, and it is waiting for its repair; "
+		       "see `tally doctor`";
 	if (!h->parts.node)
-		return *h->opts.conf->join ? "joining: the cluster has not "
-					     "admitted this node yet"
-					   : "the node is starting";
+		return *h->opts.conf->join
+			   ? "joining: the cluster has not admitted this node yet"
+			   : "the node is starting";
 	if (self.is_diverged)
-		return "this node's state differs from that of the other "
-		       "members, so it has stopped serving; see `tally doctor`";
+		return "this node's state differs from that of the other members, so it has stopped serving; "
+		       "see `tally doctor`";
 	if (self.is_superseded)
-		return "this node bootstrapped in place of a member of an "
-		       "older "
-		       "cluster, so it has stopped serving; see `tally doctor`";
+		return "this node bootstrapped in place of a member of an older cluster, so it has stopped serving; "
+		       "see `tally doctor`";
 	if (self.is_forming)
-		return "the new cluster is waiting for a majority of "
-		       "bootstrap_expect to join";
+		return "the new cluster is waiting for a majority of bootstrap_expect to join";
 	return self.is_removed ? host_removed : NULL;
 }
 
@@ -78,8 +76,8 @@ int host_check_following(struct host *h, struct tally_errmsg *msg)
 		return tally_fail(msg, TALLY_EAGAIN, "the daemon is stopping");
 	if (self.is_cut_off)
 		return tally_fail(msg, TALLY_EAGAIN,
-		    "this node has lost contact with the leader, so it cannot "
-		    "report changes; try again, or use another node");
+		    "this node has lost contact with the leader, so it cannot report changes; "
+		    "try again, or use another node");
 	return 0;
 }
 

@@ -126,8 +126,7 @@ static int check_socket(
 		struct tally_errmsg cause = *msg;
 
 		return tally_fail(msg, TALLY_EEXIST,
-		    "%s; to check the configuration of a running tallyd, give "
-		    "its data directory instead of %s",
+		    "%s; to check the configuration of a running tallyd, give its data directory instead of %s",
 		    cause.text, c->data_dir);
 	}
 	return err;

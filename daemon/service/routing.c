@@ -116,8 +116,7 @@ static bool routing_check_history(struct routing *r, struct http_req *req)
 	if (r->has_caught_up)
 		return seen <= r->start_revision ||
 		       routing_refuse(req,
-			   "this node's data was rolled back to an earlier "
-			   "revision",
+			   "this node's data was rolled back to an earlier revision",
 			   "X-Tally-Rollback: 1\r\n");
 	/* Data must not be served until it is known whether the revision will
 	 * arrive. */
@@ -175,9 +174,9 @@ static const char *routing_unhealthy(const struct routing *r)
 		return "this node's disk is not responding";
 	if (self.is_superseded || self.is_removed || self.is_diverged)
 		return "this node is out of service";
-	return self.is_stale ? "this node lags the leader or has lost contact "
-			       "with it"
-			     : NULL;
+	return self.is_stale
+		   ? "this node lags the leader or has lost contact with it"
+		   : NULL;
 }
 
 void routing_tick(struct routing *r)

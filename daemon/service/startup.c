@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The startup plan, the node's name, address and secrets, and --check-config.
- */
+/* The startup plan, the node's name, address and secrets,
+ * and --check-config. */
 #include <config.h>
 
 #include "daemon/service/startup.h"
@@ -49,14 +49,13 @@ int startup_plan(const struct conf *c, const struct inspection *inspection,
 	*out = startup_decide(&f);
 	if (*out == STARTUP_REFUSE_LOST_LOG)
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "%s belonged to a member of a cluster and has lost its "
-		    "log; start with a new data directory and --join",
+		    "%s belonged to a member of a cluster and has lost its log; "
+		    "start with a new data directory and --join",
 		    c->data_dir);
 	if (*out == STARTUP_REFUSE_OWN_DATA)
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "%s already holds data of its own; join with an empty data "
-		    "directory (start a restored directory without --join, as "
-		    "the first node of a new cluster)",
+		    "%s already holds data of its own; "
+		    "join with an empty data directory (start a restored directory without --join, as the first node of a new cluster)",
 		    c->data_dir);
 	return 0;
 }
@@ -171,8 +170,8 @@ int startup_check(struct conf *c, struct tally_errmsg *msg)
 	if (inspection.verdict != INSPECT_INTACT)
 		(void)printf("# warning: %s\n", inspection.reason.text);
 	if (is_running)
-		(void)puts("# not checked while tallyd is running: store, Raft "
-			   "log, addresses in use");
+		(void)puts(
+		    "# not checked while tallyd is running: store, Raft log, addresses in use");
 	if (fflush(stdout) != 0 || ferror(stdout))
 		return tally_fail(
 		    msg, TALLY_EIO, "cannot write to standard output");

@@ -488,8 +488,8 @@ static bool part_id_read(
 	       0;
 }
 
-/* Report whether the partial file is of the same snapshot, from the same node.
- */
+/* Report whether the partial file is of the same snapshot,
+ * from the same node. */
 static bool part_matches_offer(const struct client_prepare *p)
 {
 	struct msg_snapshot old;

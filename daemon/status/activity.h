@@ -61,8 +61,8 @@ void activity_sample(struct activity *a, const struct http_stats *http);
 struct activity_window activity_window(
     const struct activity *a, unsigned seconds);
 /* Return the process's anonymous memory, in percent of its cgroup's limit or of
- * the machine's memory. The store's mapping is page cache and does not count.
- */
+ * the machine's memory. The store's mapping is page cache and does
+ * not count. */
 double activity_memory_percent(const struct activity *a);
 void activity_recent(const struct activity *a, struct activity_recent *out);
 

@@ -136,8 +136,7 @@ static const char *follower_unready(
 			me->state == PEER_HEALTHY ? PEER_LAGGING : me->state),
 		    me->lag_entries);
 	else if (s->cluster.staleness_ms < 0) /* it would refuse API keys */
-		return "this node has not caught up with the leader since it "
-		       "started";
+		return "this node has not caught up with the leader since it started";
 	else
 		return NULL;
 	return reason;
@@ -150,8 +149,7 @@ static const char *serving_unready(
 	char alarm[ALARM_MESSAGE_MAX + 1] = "";
 
 	if (h->is_draining)
-		return "the node is draining; `tally undrain` returns it to "
-		       "rotation";
+		return "the node is draining; `tally undrain` returns it to rotation";
 	if (disk_watch_is_stalled()) {
 		(void)alarm_get(ALARM_DISK_STALLED, alarm);
 		(void)snprintf(reason, REASON_MAX,
@@ -164,8 +162,7 @@ static const char *serving_unready(
 	/* On a slow link, Raft forgets a leader that is still in contact. */
 	return s->cluster.is_lagging && alarm_get(ALARM_LAGGING, reason)
 		   ? reason
-		   : "the node has no leader: it is starting, or there is no "
-		     "quorum";
+		   : "the node has no leader: it is starting, or there is no quorum";
 }
 
 static const char *node_role(const struct status *s)

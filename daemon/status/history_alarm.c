@@ -128,8 +128,7 @@ static void raise_alarm(
 	tally_clock_rfc3339(f->changes_ns + NS_PER_MS - 1, changes);
 	tally_clock_rfc3339(f->blobs_ns + NS_PER_MS - 1, blobs);
 	alarm_raise(ALARM_HISTORY_WINDOW,
-	    "undo%s reaches back only to %s%s%s instead of %s, because the "
-	    "history has used up its %s",
+	    "undo%s reaches back only to %s%s%s instead of %s, because the history has used up its %s",
 	    f->changes_ns ? "" : " of blobs", f->changes_ns ? changes : blobs,
 	    has_both ? " and for blobs to " : "", has_both ? blobs : "",
 	    tally_duration_format((double)s->max_age_s).text,
@@ -181,8 +180,8 @@ static void put_largest(const struct largest *l, const struct history_state *s,
 	if (is_short_without(*s, l->usage.bytes))
 		return;
 	tally_buf_str(out,
-	    "; if neither the keys nor the blobs at that path need undo, you "
-	    "can instead discard their history with `tally history exclude ");
+	    "; if neither the keys nor the blobs at that path need undo, "
+	    "you can instead discard their history with `tally history exclude ");
 	tally_name_quote(TALLY_SPACE_KEYS, path, out);
 	tally_buf_printf(out, " -t %s --yes`", l->tenant);
 }
@@ -203,8 +202,8 @@ const char *history_alarm_action(
 	    shows_paths ? "" : "an administrator can ",
 	    mib % 1024 ? mib : mib / 1024, mib % 1024 ? "M" : "G");
 	if (!shows_paths)
-		tally_buf_str(&text, "; an administrator also sees which "
-				     "directory uses the most");
+		tally_buf_str(&text,
+		    "; an administrator also sees which directory uses the most");
 	else if (a->largest.usage.bytes)
 		put_largest(&a->largest, &s, &text);
 	else

@@ -55,8 +55,7 @@ static void check_capacity(struct verdict *v, const struct verdict_load *l)
 {
 	if (l->connections * 100 > l->max_connections * CONNECTIONS_PERCENT)
 		verdict_add(v, VERDICT_WARNING, "connections_high", l->name,
-		    "close idle clients, or raise max_conns and the limit on "
-		    "open files",
+		    "close idle clients, or raise max_conns and the limit on open files",
 		    "%s of %s client connections are in use%s",
 		    units_count((double)l->connections).text,
 		    units_count((double)l->max_connections).text,
@@ -65,8 +64,7 @@ static void check_capacity(struct verdict *v, const struct verdict_load *l)
 			: "");
 	if (l->disk_percent > HIGH_PERCENT && !l->is_disk_full)
 		verdict_add(v, VERDICT_WARNING, "disk_high", l->name,
-		    "enlarge the file system, or delete data and run `tally "
-		    "compact`",
+		    "enlarge the file system, or delete data and run `tally compact`",
 		    "the file system of the data directory is %.0f%% full",
 		    l->disk_percent);
 	if (l->store_percent > HIGH_PERCENT && !l->is_store_full)
@@ -82,8 +80,7 @@ static void check_capacity(struct verdict *v, const struct verdict_load *l)
 	if (l->minute.cpu_percent > CPU_PERCENT)
 		verdict_add(v, VERDICT_NOTICE, "cpu_high", l->name,
 		    "add processors, or spread the clients over the members",
-		    "tallyd has used %.0f%% of the processors in the last "
-		    "minute",
+		    "tallyd has used %.0f%% of the processors in the last minute",
 		    l->minute.cpu_percent);
 }
 
@@ -96,8 +93,7 @@ void verdict_check_load(struct verdict *v, const struct verdict_load *l)
 	    (is_slow || l->minute.p99_ms > P99_MS))
 		verdict_add(v, is_slow ? VERDICT_WARNING : VERDICT_NOTICE,
 		    "latency_high", l->name,
-		    "check the disks, the network between the members, and the "
-		    "busiest tenants in `tally top`",
+		    "check the disks, the network between the members, and the busiest tenants in `tally top`",
 		    "%s latency was %s in the last minute (threshold %d ms)",
 		    is_slow ? "p95" : "p99",
 		    units_ms(is_slow ? l->minute.p95_ms : l->minute.p99_ms)
@@ -112,8 +108,7 @@ void verdict_check_load(struct verdict *v, const struct verdict_load *l)
 	    l->sessions > SESSIONS_PER_KEY * l->api_keys)
 		verdict_add(v, VERDICT_NOTICE, "sessions_high", l->name,
 		    "find the client that opens sessions without closing them",
-		    "%s lock sessions are open for %s API keys, which suggests "
-		    "a leak",
+		    "%s lock sessions are open for %s API keys, which suggests a leak",
 		    units_count((double)l->sessions).text,
 		    units_count((double)l->api_keys).text);
 }
@@ -174,8 +169,7 @@ static void check_size(struct verdict *v, const struct status *s)
 {
 	if (s->voters < s->expected_voters)
 		verdict_add(v, VERDICT_WARNING, "under_replicated", "",
-		    "join more nodes, or run `tally member expect` if the "
-		    "cluster is to remain this small",
+		    "join more nodes, or run `tally member expect` if the cluster is to remain this small",
 		    "the cluster has %u of the %u voters that it should have",
 		    s->voters, s->expected_voters);
 }
@@ -184,8 +178,7 @@ static void check_redundancy(struct verdict *v, const struct status *s)
 {
 	if (s->awaits_chunks)
 		verdict_add(v, VERDICT_WARNING, "under_replicated", "",
-		    "wait; if this persists without an alarm, check the "
-		    "voters' volumes for blobs",
+		    "wait; if this persists without an alarm, check the voters' volumes for blobs",
 		    "%u of %u voters are known to have every blob chunk",
 		    s->complete_voters, s->voters);
 	else if (!s->failures_tolerated)
@@ -194,8 +187,7 @@ static void check_redundancy(struct verdict *v, const struct status *s)
 						  : VERDICT_NOTICE,
 		    "no_redundancy", "",
 		    "bring the cluster to three or more healthy voters",
-		    "%u of %u voters are healthy; one more failure stops "
-		    "writes",
+		    "%u of %u voters are healthy; one more failure stops writes",
 		    s->healthy_voters, s->voters);
 }
 

@@ -510,13 +510,12 @@ static void conn_on_handshake_end(struct transport_conn *c)
 		transport_conn_drop_sock(&c->tcp);
 	} else {
 		transport_conn_kill(c, TALLY_ECONN,
-		    "closed during the handshake; check that both nodes have "
-		    "the same secret");
+		    "closed during the handshake; check that both nodes have the same secret");
 	}
 }
 
-/* A failed handshake is not flushed, so a stranger does not even get an alert.
- */
+/* A failed handshake is not flushed, so a stranger does not even get
+ * an alert. */
 static void conn_handshake_step(struct transport_conn *c)
 {
 	int err = c->is_authenticated ? 0 : transport_tls_handshake(c);

@@ -273,8 +273,8 @@ int transport_tls_begin(struct transport_conn *c)
 	BIO_set_init(bio, 1);
 	SSL_set_bio(c->ssl, bio, bio);
 	if (c->is_initiator) {
-		/* No certificate is trusted, so only the key can authenticate.
-		 */
+		/* No certificate is trusted, so only the key
+		 * can authenticate. */
 		SSL_set_verify(c->ssl, SSL_VERIFY_PEER, NULL);
 		SSL_set_connect_state(c->ssl);
 	} else {

@@ -54,13 +54,13 @@ struct transport_req {
 	bool is_guest; /* has the secret but does not claim membership */
 	uint16_t type;
 	struct tally_bytes body;
-	char from[TRANSPORT_ADDRESS_MAX]; /* the peer's numeric address, no port
-					   */
+	char from[TRANSPORT_ADDRESS_MAX]; /* the peer's numeric address,
+					   * no port */
 };
 
 /* Secrets of TRANSPORT_SECRET_LEN bytes; the transport does not retain the
- * pointers. It accepts all of them, and tries them in order when it connects.
- */
+ * pointers. It accepts all of them, and tries them in order when
+ * it connects. */
 struct transport_secrets {
 	const uint8_t *current;
 	const uint8_t *old; /* nold secrets, concatenated */

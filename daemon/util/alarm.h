@@ -26,8 +26,8 @@ enum alarm_kind {
 enum alarm_impact {
 	ALARM_DEGRADES,
 	ALARM_DEGRADES_VOTER, /* on any other member, it is harmless */
-	ALARM_STOPS_NODE, /* that node is unavailable, and the others degraded
-			   */
+	ALARM_STOPS_NODE,     /* that node is unavailable,
+			       * and the others degraded */
 	ALARM_HARMLESS,
 };
 

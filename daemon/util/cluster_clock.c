@@ -79,8 +79,8 @@ int64_t age_clock_read(struct age_clock *c, int64_t floor_ns)
 		c->now_ns +=
 		    CATCH_UP_FACTOR * (boot_ms - c->boot_ms) * NS_PER_MS;
 	c->boot_ms = boot_ms;
-	/* After a suspend, the system clock is right before the cluster's is.
-	 */
+	/* After a suspend, the system clock is right before
+	 * the cluster's is. */
 	c->now_ns = MIN(MAX(c->now_ns, floor_ns), MAX(cluster_ns, system_ns));
 	return MIN(c->now_ns, cluster_ns);
 }

@@ -65,9 +65,9 @@ static int data_dir_socket(const char *socket, struct tally_errmsg *msg)
 			err = tally_fail(msg, tally_err_from_errno(errno),
 			    "cannot create %s for the socket: %s%s", dir,
 			    strerror(errno),
-			    errno == ENOENT ? "; only the last directory of "
-					      "the path is created"
-					    : "");
+			    errno == ENOENT
+				? "; only the last directory of the path is created"
+				: "");
 	}
 	free(dir);
 	return err;
@@ -130,8 +130,8 @@ int data_dir_check_user(const char *dir, struct tally_errmsg *msg)
 		return 0;
 	return tally_fail(msg, TALLY_EPERM,
 	    "%s belongs to user %u, whose daemon could not use root's files; "
-	    "run tallyd as that user, as `systemctl start tallyd` does, or "
-	    "give the directory to root with chown -R",
+	    "run tallyd as that user, as `systemctl start tallyd` does, "
+	    "or give the directory to root with chown -R",
 	    dir, (unsigned)owner);
 }
 
@@ -156,13 +156,11 @@ int data_dir_check(const char *dir, struct tally_errmsg *msg)
 
 	if (access(restoring.s, F_OK) == 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "a restore into %s did not finish: remove %s and run it "
-		    "again",
+		    "a restore into %s did not finish: remove %s and run it again",
 		    dir, restoring.s);
 	else if (access(data_dir_path(dir, "RECOVERING").s, F_OK) == 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "a recover did not finish: run `tally recover -D %s "
-		    "--yes` again",
+		    "a recover did not finish: run `tally recover -D %s --yes` again",
 		    dir);
 	return err;
 }

@@ -36,8 +36,7 @@ int fd_limit_raise(struct tally_errmsg *msg)
 	if (fd_limit() >= FD_LIMIT_MIN)
 		return 0;
 	return tally_fail(msg, TALLY_EINVAL,
-	    "the open file limit is %u, but at least %d is needed; raise "
-	    "`ulimit -Hn` or LimitNOFILE=",
+	    "the open file limit is %u, but at least %d is needed; raise `ulimit -Hn` or LimitNOFILE=",
 	    fd_limit(), FD_LIMIT_MIN);
 }
 

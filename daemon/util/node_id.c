@@ -54,8 +54,7 @@ static int node_id_read(const char *path, uint64_t *out, uint64_t *out_first,
 		    "%s was written by a newer tallyd", path);
 	if (*out == 0)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s has no valid node_id: restore the file or use a new "
-		    "data directory",
+		    "%s has no valid node_id: restore the file or use a new data directory",
 		    path);
 	return 0;
 }
@@ -96,10 +95,10 @@ int node_id_check(const char *data_dir, uint64_t wanted, bool has_log,
 		return err;
 	if (has_log)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s is missing, but %s/raft holds a log: recreate the file "
-		    "({\"format\":%d,\"node_id\":\"ID\"} with this node's "
-		    "previous id), rejoin with a new data directory and "
-		    "--join, or restore a backup",
+		    "%s is missing, but %s/raft holds a log: "
+		    "recreate the file ({\"format\":%d,\"node_id\":\"ID\"} with this node's previous id), "
+		    "rejoin with a new data directory and --join, "
+		    "or restore a backup",
 		    path.s, data_dir, NODE_ID_FORMAT);
 	*out = 0;
 	return 0;

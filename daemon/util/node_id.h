@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The node id, stored in DATA_DIR/node.json at the first start. It changes
- * only when the Raft log is lost, because the votes and entries belong to it.
- */
+ * only when the Raft log is lost, because the votes and entries belong
+ * to it. */
 #ifndef TALLY_DAEMON_UTIL_NODE_ID_H
 #define TALLY_DAEMON_UTIL_NODE_ID_H
 
@@ -12,8 +12,8 @@
 #include "base/err.h"
 
 /* Read the stored id without modifying anything; *out is 0 in a new directory.
- * Fails if a nonzero wanted differs from it, or if it is missing and has_log.
- */
+ * Fails if a nonzero wanted differs from it,
+ * or if it is missing and has_log. */
 int node_id_check(const char *data_dir, uint64_t wanted, bool has_log,
     uint64_t *out, struct tally_errmsg *msg);
 /* Load the node id. In a new directory, store wanted, or a random id if wanted

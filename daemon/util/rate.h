@@ -2,8 +2,8 @@
  *
  * Per-client token buckets. Each stores only the time at which it will be full
  * (the theoretical arrival time of GCRA, ITU-T I.371), so no timer is needed.
- * The table is set-associative and evicts the fullest bucket. Not thread-safe.
- */
+ * The table is set-associative and evicts the fullest bucket.
+ * Not thread-safe. */
 #ifndef TALLY_DAEMON_UTIL_RATE_H
 #define TALLY_DAEMON_UTIL_RATE_H
 

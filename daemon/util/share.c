@@ -138,15 +138,15 @@ static void put_held(const struct share *s, struct tally_buf *out)
 
 void share_put_metrics(struct tally_buf *out)
 {
-	tally_buf_str(out, "# HELP tally_tenant_held What a tenant holds of "
-			   "this node's resources.\n"
-			   "# TYPE tally_tenant_held gauge\n");
+	tally_buf_str(out,
+	    "# HELP tally_tenant_held What a tenant holds of this node's resources.\n"
+	    "# TYPE tally_tenant_held gauge\n");
 	for (size_t i = 0; i < BUCKETS; i++)
 		for (const struct share *s = buckets[i]; s; s = s->next)
 			put_held(s, out);
-	tally_buf_str(out, "# HELP tally_tenant_refusals_total Requests that "
-			   "exceeded their tenant's share of a resource.\n"
-			   "# TYPE tally_tenant_refusals_total counter\n");
+	tally_buf_str(out,
+	    "# HELP tally_tenant_refusals_total Requests that exceeded their tenant's share of a resource.\n"
+	    "# TYPE tally_tenant_refusals_total counter\n");
 	for (enum share_pool pool = 0; pool < SHARE_POOLS; pool++)
 		tally_buf_printf(out,
 		    "tally_tenant_refusals_total{resource=\"%s\"} %" PRIu64

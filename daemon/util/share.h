@@ -52,8 +52,8 @@ struct share;
 struct share *share_get(struct tally_bytes name);
 struct share *share_ref(struct share *s);
 
-/* Drop a reference, after returning what was taken through it. s may be NULL.
- */
+/* Drop a reference, after returning what was taken through it.
+ * s may be NULL. */
 void share_put(struct share *s);
 
 bool share_is(const struct share *s, struct tally_bytes name);

@@ -151,8 +151,7 @@ int user_name_widen(
 	}
 	if (failed)
 		return tally_fail(msg, TALLY_EIO,
-		    "the name service cannot look up the user \"%s\"; try "
-		    "again, or give the user's number",
+		    "the name service cannot look up the user \"%s\"; try again, or give the user's number",
 		    name);
 	return out->err;
 }

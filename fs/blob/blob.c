@@ -105,8 +105,8 @@ void blob_set_base(
 	inode_lock(n);
 	is_replaced =
 	    n->is_superseded && old && !blob_is_followed(b, &new->attr);
-	/* The only change since old was made after the lock had been granted.
-	 */
+	/* The only change since old was made after the lock had
+	 * been granted. */
 	follows_lock = is_replaced &&
 		       new->attr.version == old->attr.version + 1 &&
 		       new->attr.revision > b->locked_revision;
@@ -158,8 +158,8 @@ static struct pending *pending_of_base(struct fs *fs, const struct blob *b)
 	return pending_new(fs->remote, &list);
 }
 
-/* Make new, whose reference is taken over, the base of a blob without changes.
- */
+/* Make new, whose reference is taken over, the base of a blob
+ * without changes. */
 static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 {
 	struct blob *b = blob_of(n);
@@ -290,8 +290,7 @@ static void retain_chunks(struct fs *fs, struct caller *c, struct blob *b)
 static int fail_removed(struct caller *c)
 {
 	return tally_fail(&c->msg, TALLY_EIO,
-	    "another client removed this blob before the data written to it "
-	    "was stored");
+	    "another client removed this blob before the data written to it was stored");
 }
 
 /* On a disk, the other client would have seen the data before removing it. */
@@ -407,11 +406,10 @@ static int blob_check_complete(struct fs *fs, struct caller *c, struct inode *n)
 	if (is_incomplete && !entry_read(fs, c, n, NULL, true, &list))
 		is_incomplete = incomplete_has(fs->incomplete, n->ino, list);
 	shared_buf_unref(list);
-	return is_incomplete ? tally_fail(&c->msg, TALLY_EIO,
-				   "data written to this blob could not be "
-				   "stored, so it cannot "
-				   "replace another file; write it again")
-			     : 0;
+	return is_incomplete
+		   ? tally_fail(&c->msg, TALLY_EIO,
+			 "data written to this blob could not be stored, so it cannot replace another file; write it again")
+		   : 0;
 }
 
 /* --- changes, with the I/O lock held */
@@ -537,8 +535,7 @@ static int write_pending(
 		err = check_store(fs, c, n); /* there may be space by now */
 	if (!err && b->is_unavailable)
 		err = tally_fail(&c->msg, TALLY_ENOQUORUM,
-		    "the object storage for blobs (blobs.s3) is unavailable; "
-		    "see `tally status`");
+		    "the object storage for blobs (blobs.s3) is unavailable; see `tally status`");
 	if (!err && end > old_size && end > b->size_max)
 		err = tally_fail(&c->msg, TALLY_EQUOTA,
 		    "the tenant's quota limits this blob to %" PRIu64
@@ -546,9 +543,8 @@ static int write_pending(
 		    b->size_max);
 	if (!err && !n->is_removed && exceeds_chunk_max(b, offset, end))
 		err = tally_fail(&c->msg, TALLY_EQUOTA,
-		    "the tenant has changed too many blobs for its quota; try "
-		    "again when blobs.grace has passed, or raise "
-		    "bytes_on_disk");
+		    "the tenant has changed too many blobs for its quota; "
+		    "try again when blobs.grace has passed, or raise bytes_on_disk");
 	if (!err)
 		err = pending_write(b->pending, c, offset, w->bytes, &w->done);
 	if (err) /* the next write checks again */
@@ -717,8 +713,8 @@ static int load_if_changed(struct fs *fs, struct caller *c, struct inode *n)
 }
 
 /* Show other clients' changes beneath n's buffered writes. A large buffer waits
- * for its commit, or each stat(2) could upload it again. The I/O lock is held.
- */
+ * for its commit, or each stat(2) could upload it again.
+ * The I/O lock is held. */
 static void try_update_base(
     struct fs *fs, const struct caller *c, struct inode *n)
 {
@@ -801,8 +797,8 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	return err;
 }
 
-/* Read the buffer of n, which is h's inode or a sibling. Its I/O lock is held.
- */
+/* Read the buffer of n, which is h's inode or a sibling.
+ * Its I/O lock is held. */
 static int read_pending(struct caller *c, struct handle *h, struct inode *n,
     uint64_t offset, size_t len, struct file_data *out)
 {

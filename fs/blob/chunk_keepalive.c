@@ -64,8 +64,7 @@ static void renew(struct chunk_keepalive *r, struct chunk_keepalive_entry *e)
 	if (tally_clock_mono_ms() >= r->quiet_until_ms) {
 		r->quiet_until_ms = tally_clock_mono_ms() + WARNING_MS;
 		tally_log(TALLY_LOG_WARN,
-		    "cannot retain the chunks of an open blob, so it may "
-		    "become unreadable if it is replaced",
+		    "cannot retain the chunks of an open blob, so it may become unreadable if it is replaced",
 		    F_ERR(err), F_STR("text", c.msg.text), F_END);
 	}
 	list_each(p, &r->entries) /* unless the file has been closed */

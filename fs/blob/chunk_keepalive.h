@@ -5,8 +5,8 @@
  * Once a blob is replaced or removed, the cluster retains its chunks for
  * blobs.grace. A thread restarts that period (blob/retain) for every open file,
  * four times per period. It does not need to know whether the blob has changed,
- * and the cluster does not need to know when a mount has crashed. Thread-safe.
- */
+ * and the cluster does not need to know when a mount has crashed.
+ * Thread-safe. */
 #ifndef TALLY_FS_BLOB_CHUNK_KEEPALIVE_H
 #define TALLY_FS_BLOB_CHUNK_KEEPALIVE_H
 

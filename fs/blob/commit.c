@@ -76,8 +76,8 @@ int commit_renew_base(struct fs *fs, struct caller *c, struct inode *n)
 {
 	int err = blob_renew_grants(fs, c, n);
 
-	/* After an unknown outcome, the newest version may contain the edits.
-	 */
+	/* After an unknown outcome, the newest version may contain
+	 * the edits. */
 	return err || blob_of(n)->commit_id[0] ? err : commit_rebase(fs, c, n);
 }
 
@@ -159,8 +159,7 @@ int commit_pending(struct fs *fs, struct caller *c, struct inode *n)
 	for (unsigned conflicts = 0; err == TALLY_EPRECOND; conflicts++) {
 		if (tally_clock_mono_ms() > until)
 			return tally_fail(&c->msg, TALLY_EBUSY,
-			    "other clients change this blob too often; take a "
-			    "lock");
+			    "other clients change this blob too often; take a lock");
 		if (conflicts)
 			(void)usleep(
 			    (useconds_t)(tally_clock_mono_ns() %

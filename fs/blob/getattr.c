@@ -97,8 +97,8 @@ int blob_getattr(
 	if (b && (b->is_dirty || (n->opens && b->base))) {
 		describe_content(n, b, &attr);
 		is_safe = pages_admit(n, &b->pages, attr.size);
-		/* A drop would cancel the reply, and can only raise the size.
-		 */
+		/* A drop would cancel the reply,
+		 * and can only raise the size. */
 		is_safe |= attr.size <= n->kernel.size;
 	}
 	inode_unlock(n);
@@ -115,8 +115,8 @@ int blob_getattr(
 	if (attr.size > FS_IO_BLOCK)
 		out->st.st_blksize =
 		    may_cache ? FS_READ_BLOCK : FS_DIRECT_BLOCK;
-	/* Without a feed, each read from the page cache would cost a request.
-	 */
+	/* Without a feed, each read from the page cache would cost
+	 * a request. */
 	if (may_cache &&
 	    (out->attr_ms || !invalidation_map_is_on(fs->cache[n->space])))
 		out->attr_ms = attr_lifetime_ms(&attr, ATTR_MS);

@@ -5,8 +5,8 @@
  * to keep such a blob from replacing a good one.
  *
  * Blobs are recorded by inode number, which outlives the kernel's inode. Beyond
- * INCOMPLETE_MAX, the oldest record is dropped. All functions are thread-safe.
- */
+ * INCOMPLETE_MAX, the oldest record is dropped.
+ * All functions are thread-safe. */
 #ifndef TALLY_FS_BLOB_INCOMPLETE_H
 #define TALLY_FS_BLOB_INCOMPLETE_H
 

@@ -28,8 +28,8 @@ struct buffer {
 	uint64_t used;   /* clock at the last use; 0 = holds no chunk */
 	size_t base_len; /* 0 = the chunk has no base */
 	/* All differences from the base, except for added zeros. They outlast
-	 * the upload, so that a conflicting commit can be redone from memory.
-	 */
+	 * the upload, so that a conflicting commit can be redone
+	 * from memory. */
 	struct ranges written;
 	bool is_partial;
 	bool is_dirty;
@@ -170,8 +170,7 @@ static int make_whole(struct pending *d, struct caller *c, struct buffer *b)
 		    remote_chunk_get(d->remote, c, hash_of(d, b->index), &base);
 		if (!err && base.len < b->base_len)
 			err = tally_fail(&c->msg, TALLY_EIO,
-			    "a chunk of this blob is too short; run tally blob "
-			    "verify");
+			    "a chunk of this blob is too short; run tally blob verify");
 		if (!err)
 			merge(b, 0, tally_bytes(base.p, b->base_len));
 	}
@@ -508,14 +507,14 @@ bool pending_is_stored(
 	return !d->has_long_tail && MIN(offset + len, d->size) <= out->size;
 }
 
-/* Read within a stored chunk of chunk_len bytes, and append the result to out.
- */
+/* Read within a stored chunk of chunk_len bytes,
+ * and append the result to out. */
 static int read_stored(struct pending *d, struct caller *c, size_t chunk_len,
     uint64_t offset, size_t len, struct tally_buf *out)
 {
 	const uint64_t index = offset / BLOB_CHUNK;
-	/* The later chunks may not be stored, so they must not be prefetched.
-	 */
+	/* The later chunks may not be stored,
+	 * so they must not be prefetched. */
 	const struct blob_list list = {.size = index * BLOB_CHUNK + chunk_len,
 	    .n = (uint32_t)index + 1,
 	    .hashes = d->hashes.p};

@@ -201,8 +201,8 @@ static struct read_range clip(
 	{
 		const struct piece *k = list_of(p, struct piece, link);
 
-		/* What follows a piece within range would need another request.
-		 */
+		/* What follows a piece within range would need
+		 * another request. */
 		if (k->start <= start || k->start + k->len < start + range.len)
 			continue;
 		if (memcmp(k->job.hash, hash, BLOB_HASH_LEN) == 0)
@@ -246,8 +246,7 @@ static int get_piece(struct reader *r, struct caller *c,
 		   : fetch(r, c, list, offset, out);
 	if (!err && (*out)->job.data.len != (*out)->len)
 		err = tally_fail(&c->msg, TALLY_EIO,
-		    "a chunk of this blob has the wrong length; run tally blob "
-		    "verify");
+		    "a chunk of this blob has the wrong length; run tally blob verify");
 	return err;
 }
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Reads stored blob content. A reader caches pieces of chunks, identified by
- * hash, and fetches what its plan (fs/util/read_plan.h) decides. Thread-safe.
- */
+ * hash, and fetches what its plan (fs/util/read_plan.h) decides.
+ * Thread-safe. */
 #ifndef TALLY_FS_BLOB_READER_H
 #define TALLY_FS_BLOB_READER_H
 

@@ -56,8 +56,8 @@ void attr_to_stat(
 	    .st_blksize = attr->kind == TALLY_KIND_DIR ? 65536 : FS_IO_BLOCK};
 	/* The right to write belongs to the socket's users. But the kernel
 	 * applies fs.protected_symlinks only to a sticky directory that
-	 * everyone may write to, so there ops_check_create enforces that right.
-	 */
+	 * everyone may write to, so there ops_check_create enforces
+	 * that right. */
 	if (attr->flags & TALLY_ATTR_COMMON && attr->mode & S_ISVTX)
 		out->st_mode |= S_IWOTH & ~show->umask;
 	else if (attr->flags & TALLY_ATTR_COMMON && out->st_gid != attr->gid)

@@ -47,8 +47,8 @@ struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid);
 
 /* Record that RELEASE has arrived for h, before the next request is read. */
 void barrier_begin_close(struct barrier *b, struct handle *h);
-/* Wait for the truncations that were closed so far, or until c is interrupted.
- */
+/* Wait for the truncations that were closed so far,
+ * or until c is interrupted. */
 void barrier_wait_for_closes(struct barrier *b, const struct caller *c);
 
 /* Make later reads observe every change up to a revision that this mount has

@@ -93,8 +93,7 @@ static int lost_fsync(struct fs *fs, struct caller *c, struct handle *h)
 	(void)fs;
 	(void)h;
 	return tally_fail(&c->msg, TALLY_EIO,
-	    "tallyfs was restarted while this file was open and its buffered "
-	    "state was lost; reopen it");
+	    "tallyfs was restarted while this file was open and its buffered state was lost; reopen it");
 }
 
 static int lost_read(struct fs *fs, struct caller *c, struct handle *h,
@@ -170,8 +169,7 @@ int handle_check(struct caller *c, struct handle *h, bool clear)
 
 	if (h->inode->is_obsolete)
 		return tally_fail(&c->msg, TALLY_ESTALE,
-		    "the store was rolled back while this file was open; "
-		    "reopen it");
+		    "the store was rolled back while this file was open; reopen it");
 	inode_lock(h->inode);
 	err = h->error;
 	if (clear && !err)

@@ -55,8 +55,8 @@ struct handle {
 	struct list link;
 	enum handle_truncation truncation;
 	int error;       /* buffered writes were discarded for this reason */
-	int sync_error;  /* was reported, but not to the process that lost data
-			  */
+	int sync_error;  /* was reported, but not to the process that
+			  * lost data */
 	bool appends;    /* O_APPEND, as of the last write */
 	uint64_t writer; /* the last one's lock owner, until it closes; or 0 */
 	bool has_failed_close;       /* that process has received the error */

@@ -704,8 +704,8 @@ static bool is_contradicted(struct inode_table *t, const struct inode_where *w,
 	return is_newer(n, w) || has_newer_twin(t, w);
 }
 
-/* Create the inode of an entry. twin is another of the same directory, or NULL.
- */
+/* Create the inode of an entry. twin is another of the same directory,
+ * or NULL. */
 static struct inode *new_entry(struct inode_table *t,
     const struct inode_where *w, const struct inode *twin)
 {

@@ -27,8 +27,8 @@
 
 enum {
 	/* The interval of progress events. A node with many feeds announces a
-	 * longer one. If one is LATE_MS late, the feed counts as disconnected.
-	 */
+	 * longer one. If one is LATE_MS late,
+	 * the feed counts as disconnected. */
 	PROGRESS_MS = 100,
 	PROGRESS_MAX_MS = 10000,
 	LATE_MS = 900,
@@ -485,8 +485,8 @@ void invalidator_probe(struct remote *r, const struct remote_at *root)
 	if (remote_follow(r, remote_target_finish(&target), &feed, &msg) ==
 	    TALLY_EBUSY)
 		(void)fprintf(stderr,
-		    "tallyfs: cannot get a change feed, so this mount is slow "
-		    "and caches nothing until that succeeds: %s\n",
+		    "tallyfs: cannot get a change feed, "
+		    "so this mount is slow and caches nothing until that succeeds: %s\n",
 		    msg.text);
 	remote_target_fini(&target);
 }

@@ -33,16 +33,16 @@ struct remote_at;
 struct invalidator *invalidator_new(struct fs *fs, enum inode_space space);
 /* Start the thread unless it runs, after the last fork. Accepts NULL. */
 void invalidator_start(struct invalidator *f);
-/* The same, but the first call waits for up to a second until caching begins.
- */
+/* The same, but the first call waits for up to a second until
+ * caching begins. */
 void invalidator_open(struct invalidator *f);
-/* After remote_stop(), join all threads before freeing any. Both accept NULL.
- */
+/* After remote_stop(), join all threads before freeing any.
+ * Both accept NULL. */
 void invalidator_join(struct invalidator *f);
 void invalidator_free(struct invalidator *f);
 
-/* Print a warning if the daemon would refuse a feed. For use before the fork.
- */
+/* Print a warning if the daemon would refuse a feed.
+ * For use before the fork. */
 void invalidator_probe(struct remote *r, const struct remote_at *root);
 
 /* The thread's steps: apply one event, and handle the end of the stream. The

@@ -55,8 +55,8 @@ void kernel_attr_expire(struct fs *fs, struct inode *n);
 
 /* After a lock on n, drop the pages of c's view and raise its size, if
  * necessary. n's attributes must be current. Blocks on the daemon and the
- * dropper. If the daemon fails, the size remains until the kernel requests it.
- */
+ * dropper. If the daemon fails, the size remains until the kernel
+ * requests it. */
 void kernel_attr_refresh(struct fs *fs, struct caller *c, struct inode *n);
 /* The same for an open file that was not locked itself. */
 void kernel_attr_refresh_other(

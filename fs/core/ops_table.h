@@ -50,8 +50,8 @@ struct inode_ops {
 	    const char *name, struct tally_buf *out);
 	int (*setxattr)(struct fs *fs, struct caller *c, struct inode *n,
 	    const struct remote_setxattr *x);
-	/* Return the view of n (inode.h) that a lookup is to give the kernel.
-	 */
+	/* Return the view of n (inode.h) that a lookup is to give
+	 * the kernel. */
 	unsigned (*choose_view)(struct inode *n);
 	/* Set h->ops and initialize the rest of h. */
 	int (*open)(struct fs *fs, struct caller *c, struct handle *h);

@@ -265,8 +265,8 @@ static bool is_under_lock_of(const struct inode *n, const void *uid)
 
 	if (!d->session)
 		return false;
-	/* Only the last writer is known, so the holder may be an earlier one.
-	 */
+	/* Only the last writer is known, so the holder may be
+	 * an earlier one. */
 	if (d->has_several_writers)
 		return true;
 	return holder == 0 || holder == d->uid;
@@ -431,8 +431,8 @@ static void commit_due(struct writeback *w, tally_msec due_ms)
 		struct inode_deferred *d = &(*p)->deferred;
 
 		if (!inode_begin_io(&timer, *p)) {
-			/* A failure is logged, and retried after an interval.
-			 */
+			/* A failure is logged,
+			 * and retried after an interval. */
 			int err = d->since_ms && d->due_ms <= due_ms
 				      ? writeback_commit(w->fs, &timer, *p)
 				      : 0;

@@ -303,8 +303,8 @@ int ops_fence(struct ops_call *o, const struct handle *h)
 	if (err)
 		return err;
 	ops_job_fence(o);
-	/* The lock may have been closed since it covered the start of a line.
-	 */
+	/* The lock may have been closed since it covered the start
+	 * of a line. */
 	if (h && h->line_session)
 		locks_fence_earlier(o->fs->locks, &o->c, h->line_session);
 	if (h)
@@ -385,8 +385,7 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
 #endif
 	if (!(conn->capable & FUSE_CAP_ATOMIC_O_TRUNC))
 		tally_log(TALLY_LOG_WARN,
-		    "this kernel cannot merge O_TRUNC with a write; readers "
-		    "may see empty values",
+		    "this kernel cannot merge O_TRUNC with a write; readers may see empty values",
 		    F_END);
 }
 

@@ -63,9 +63,7 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	if (!err && o->open_rights & W_OK && !(flags & O_CREAT) &&
 	    !attr_key_may_write(o->fs, n))
 		err = tally_fail(&o->c.msg, TALLY_EACCES,
-		    "the owner of this mount's API key may not write this "
-		    "file; "
-		    "see `tally key list`");
+		    "the owner of this mount's API key may not write this file; see `tally key list`");
 	/* Linux truncates even a file that is opened read-only. */
 	if ((flags & (O_ACCMODE | O_TRUNC)) == (O_RDONLY | O_TRUNC)) {
 		if (!err && n->ops->truncate && !(flags & O_CREAT))
@@ -430,8 +428,8 @@ static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
 		return err ? err : TALLY_EPERM;
 	o->is_reported = h->ops->reports_errors;
 	err = h->ops->write(o->fs, &o->c, h, w);
-	/* Do not buffer what is likely to be refused: shells ignore close(2).
-	 */
+	/* Do not buffer what is likely to be refused:
+	 * shells ignore close(2). */
 	if (!err && h->ops->fsync && locks_fence_in_doubt(o->fs->locks, &o->c))
 		err = h->ops->fsync(o->fs, &o->c, h);
 	return err;

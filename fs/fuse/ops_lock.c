@@ -27,8 +27,8 @@ struct ops_blocked {
 
 /* --- the locked file */
 
-/* Describe a lock on the whole of h. Returns TALLY_ENOTSUP if h has no locks.
- */
+/* Describe a lock on the whole of h. Returns TALLY_ENOTSUP if h has
+ * no locks. */
 static int ops_lock_describe(struct ops_call *o, struct handle *h,
     enum lock_kind kind, uint64_t owner, struct lock_request *out)
 {

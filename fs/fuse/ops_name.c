@@ -380,8 +380,8 @@ static bool suits_writer(struct inode *n, const struct setattr_request *rq)
 		if (added || (dropped & ~setid))
 			return false;
 	}
-	/* A writer may set the times only to the present, as a truncation does.
-	 */
+	/* A writer may set the times only to the present,
+	 * as a truncation does. */
 	if ((rq->set & FUSE_SET_ATTR_MTIME) &&
 	    !(rq->set & (FUSE_SET_ATTR_MTIME_NOW | FUSE_SET_ATTR_SIZE)))
 		return false;

@@ -47,8 +47,8 @@ int ops_refuse(struct ops_call *o)
 	return TALLY_ESTALE;
 }
 
-/* Return true if the call may have reached an inode by a path that it has lost.
- */
+/* Return true if the call may have reached an inode by a path that it
+ * has lost. */
 static bool is_misnamed(const struct ops_call *o)
 {
 	struct inode_table *t = o->fs->inodes;
@@ -99,8 +99,8 @@ bool ops_has_lost_rights(
 	return o->open_rights & ~rights_of(o, &now);
 }
 
-/* Call fn once more, for a request other than an open that has found n stale.
- */
+/* Call fn once more, for a request other than an open that has found
+ * n stale. */
 static int run_stale(
     struct ops_call *o, struct inode *n, ops_inode_fn *fn, void *arg)
 {

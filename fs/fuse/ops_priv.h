@@ -49,8 +49,8 @@ bool ops_has_lost_rights(
     struct ops_call *o, struct inode *n, const struct tally_attr *checked);
 /* Check that the caller has a role that may change n. The daemon cannot check
  * this for locks, which belong to the mount's session, or for buffered writes,
- * which share one commit; and it would refuse a truncation only after close(2).
- */
+ * which share one commit; and it would refuse a truncation only
+ * after close(2). */
 int ops_check_writer(
     struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
 bool ops_is_in_group(struct ops_call *o, uint32_t gid);

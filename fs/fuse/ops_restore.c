@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Recovery of open files in a restarted worker. A file that had uncommitted
- * changes, or whose version is no longer current, fails with EIO from now on.
- */
+ * changes, or whose version is no longer current,
+ * fails with EIO from now on. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"

@@ -71,8 +71,8 @@ static bool is_subdir(const struct fs *fs, const struct inode *dir)
 	return dir->row && *inode_root_path(fs->inodes);
 }
 
-/* The root of -o subdir must have attributes even while nothing has its path.
- */
+/* The root of -o subdir must have attributes even while nothing has
+ * its path. */
 static int check_subdir(struct fs *fs, struct caller *c, struct inode *dir)
 {
 	struct tally_attr attr;
@@ -200,8 +200,8 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 				fs, c, dir, name, attempts++ > 0, confirms, out)
 			  : TALLY_EAGAIN;
 	/* The kernel does not repeat a call because a name that it knows gives
-	 * ESTALE. It looks the name up once more, so save the refusal for then.
-	 */
+	 * ESTALE. It looks the name up once more,
+	 * so save the refusal for then. */
 	if (old && err == TALLY_ESTALE)
 		err = TALLY_ENOTFOUND;
 	if (old && err == TALLY_ENOTFOUND &&

@@ -318,8 +318,8 @@ static bool has_lost_path(
 	       inode_was_corrected(fs->inodes, n, c->corrections);
 }
 
-/* Address n for a change of attributes, so that the daemon verifies its path.
- */
+/* Address n for a change of attributes, so that the daemon verifies
+ * its path. */
 static int address_change(struct fs *fs, const struct caller *c,
     struct inode *n, struct remote_at *out)
 {
@@ -996,8 +996,7 @@ int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
 		err = store_xattr(fs, c, n, x);
 	if (err == TALLY_ETOOBIG) /* setxattr(2) specifies ENOSPC */
 		return tally_fail(&c->msg, TALLY_EFULL,
-		    "the extended attributes of an entry are limited to %d "
-		    "bytes",
+		    "the extended attributes of an entry are limited to %d bytes",
 		    TALLY_XATTRS_MAX);
 	return err;
 }

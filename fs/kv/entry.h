@@ -85,8 +85,8 @@ int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf **out) TALLY_MUST_CHECK;
 
 /* The common start of opening a regular file. For writing, it verifies the name
- * with a quorum, so that nothing is written to a file that was just replaced.
- */
+ * with a quorum, so that nothing is written to a file that was
+ * just replaced. */
 int entry_open(
     struct fs *fs, struct caller *c, struct handle *h) TALLY_MUST_CHECK;
 

@@ -218,8 +218,8 @@ static int update(
 	uint64_t grants = fs->grants, generation;
 	struct tally_attr held = {0};
 	bool is_needed, is_optional, follows_barrier;
-	/* Pages are shared, so they never come from a version being finished.
-	 */
+	/* Pages are shared, so they never come from a version
+	 * being finished. */
 	const uint64_t position = c->fills_pages ? 0 : offset;
 	int err = 0;
 
@@ -324,8 +324,8 @@ struct change {
 	bool is_deferred; /* an O_TRUNC that no write has followed */
 };
 
-/* Return the version that results from applying ch to old, which may be NULL.
- */
+/* Return the version that results from applying ch to old,
+ * which may be NULL. */
 static struct shared_buf *patch(const struct shared_buf *old,
     const struct change *ch, const struct tally_attr *attr)
 {
@@ -407,8 +407,7 @@ static void publish(
 }
 
 #define TOO_LARGE                                                              \
-	"a value is limited to %zu bytes (max_value_size); store larger "      \
-	"files in blobs/"
+	"a value is limited to %zu bytes (max_value_size); store larger files in blobs/"
 
 static int fail_too_large(struct fs *fs, struct caller *c)
 {
@@ -502,8 +501,7 @@ static int adopt(
 		st.st_mode >>= 3;
 	if (mine.uid != 0 && (st.st_mode & wanted) != wanted)
 		return tally_fail(&c->msg, TALLY_EACCES,
-		    "another user has just created this file, and its mode "
-		    "does not permit the write");
+		    "another user has just created this file, and its mode does not permit the write");
 	inode_set_ino(fs->inodes, n, theirs.ino);
 	attr_cache_set(fs, n, &theirs, &c->seen, false);
 	return 0;
@@ -523,8 +521,7 @@ static int create(struct fs *fs, struct caller *c, struct inode *n,
 		return adopt(fs, c, n, &at);
 	if (err == TALLY_ESTALE)
 		return tally_fail(&c->msg, TALLY_ENOTFOUND,
-		    "another client has removed the directory of this new "
-		    "file");
+		    "another client has removed the directory of this new file");
 	if (err)
 		return err;
 	inode_set_ino(fs->inodes, n, out->ino);
@@ -536,15 +533,15 @@ static int create(struct fs *fs, struct caller *c, struct inode *n,
 }
 
 /* Report that an O_TRUNC is dropped for the sake of a lock's next holder. The
- * call that has found this, such as an append, may be unrelated and succeeds.
- */
+ * call that has found this, such as an append,
+ * may be unrelated and succeeds. */
 static void report_late_truncation(
     struct fs *fs, const struct caller *c, struct inode *n)
 {
 	struct caller opener = *c;
 	const int err = tally_fail(&opener.msg, TALLY_ESESSION,
-	    "a value was not emptied, because another client changed it after "
-	    "the lock was released; close the file before unlocking");
+	    "a value was not emptied, because another client changed it after the lock was released; "
+	    "close the file before unlocking");
 
 	inode_lock(n);
 	handle_each(h, n)
@@ -769,15 +766,15 @@ static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 	tally_buf_u8(&name, 0);
 	if (!name.err && h->replaced_at)
 		(void)tally_fail(&c->msg, TALLY_ETOOBIG,
-		    TOO_LARGE ". Only the start of this one is stored; undo "
-			      "that with `tally revert --since %" PRIu64
-			      " %s --yes`",
+		    TOO_LARGE
+		    ". Only the start of this one is stored; undo that with `tally revert --since %" PRIu64
+		    " %s --yes`",
 		    remote_max_value(fs->remote), h->replaced_at - 1, name.p);
 	else if (!name.err)
 		(void)tally_fail(&c->msg, TALLY_ETOOBIG,
-		    TOO_LARGE ". If this replaced a key, find its last good "
-			      "revision with `tally history %s`, and run "
-			      "`tally revert --since REVISION %s --yes`",
+		    TOO_LARGE
+		    ". If this replaced a key, find its last good revision with `tally history %s`, "
+		    "and run `tally revert --since REVISION %s --yes`",
 		    remote_max_value(fs->remote), name.p, name.p);
 	tally_buf_fini(&name);
 	return TALLY_ETOOBIG;

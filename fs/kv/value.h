@@ -26,8 +26,8 @@
  * That cannot be avoided, so read(2) cannot use the page cache. LOOKUP does not
  * reveal the flags of an open. Refusing the OPEN makes the kernel look the name
  * up again, but only once, and not at all for a bind mount or /dev/stdout; and
- * nothing but the thread ID distinguishes that attempt from another writer's.
- */
+ * nothing but the thread ID distinguishes that attempt from
+ * another writer's. */
 #ifndef TALLY_FS_KV_VALUE_H
 #define TALLY_FS_KV_VALUE_H
 

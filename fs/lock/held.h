@@ -2,8 +2,8 @@
  *
  * The byte ranges that this mount has locked. The daemon decides conflicts;
  * this list only determines which writes to fence and what to release on close.
- * Changes are mirrored in the recovery records. The caller serializes access.
- */
+ * Changes are mirrored in the recovery records.
+ * The caller serializes access. */
 #ifndef TALLY_FS_LOCK_HELD_H
 #define TALLY_FS_LOCK_HELD_H
 

@@ -87,8 +87,7 @@ static int make_space(struct locks *l, struct caller *c, struct job_group group)
 		return 0;
 	if (!oldest_killed)
 		return tally_fail(&c->msg, TALLY_ESESSION,
-		    "this user already runs %d jobs of `tally lock`; wait "
-		    "until one has ended",
+		    "this user already runs %d jobs of `tally lock`; wait until one has ended",
 		    JOBS_PER_USER_MAX);
 	job_free(oldest_killed);
 	return 0;

@@ -43,8 +43,8 @@ static int locks_fail_lost(struct caller *c, const struct held *h)
 {
 	return tally_fail(&c->msg, TALLY_ESESSION,
 	    "process %" PRIu32 " of user %" PRIu32
-	    " has lost its lock on inode "
-	    "%" PRIu64 "; it must unlock or close that file, or exit",
+	    " has lost its lock on inode %" PRIu64
+	    "; it must unlock or close that file, or exit",
 	    h->rq.pid, h->rq.uid, h->rq.ino);
 }
 
@@ -55,8 +55,8 @@ static int locks_check_held(
 		return locks_fail_lost(c, h);
 	if (tally_clock_boot_ms() >= l->until_ms)
 		return tally_fail(&c->msg, TALLY_ESESSION,
-		    "the lock on this file may be lost because its lease could "
-		    "not be renewed; check the connection to the cluster");
+		    "the lock on this file may be lost because its lease could not be renewed; "
+		    "check the connection to the cluster");
 	return 0;
 }
 
@@ -541,8 +541,7 @@ void locks_release(struct locks *l, const void *file)
 		/* It stays listed during the request, but is not reclaimed. */
 		if (h->expired)
 			reclaim_give_up(l, h,
-			    "lock lost because it was closed before it was "
-			    "reclaimed");
+			    "lock lost because it was closed before it was reclaimed");
 		session_unlock(l, &mount, &all);
 		locks_forget(l, &all);
 		(void)pthread_cond_broadcast(&l->changed);

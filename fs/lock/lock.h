@@ -76,8 +76,8 @@ int locks_fence(
     struct locks *l, struct caller *c, const void *file) TALLY_MUST_CHECK;
 
 /* Set c->fence for a change that was requested under "session" and is sent only
- * now. This has no effect if session is 0 or has ended without losing a lock.
- */
+ * now. This has no effect if session is 0 or has ended without losing
+ * a lock. */
 void locks_fence_earlier(struct locks *l, struct caller *c, uint64_t session);
 /* Return TALLY_ESESSION if a lock taken through file is lost, or may be lost
  * because the lease could not be renewed in time. */

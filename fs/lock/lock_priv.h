@@ -70,8 +70,8 @@ struct locks {
 	tally_msec lapsed_ms; /* time of that, or of the session's loss */
 	bool write_in_doubt;  /* a fenced write has an unknown outcome */
 	bool is_reclaiming;   /* no range may be added or removed meanwhile */
-	/* No lock was lost from this session up to the current one; 0 = none.
-	 */
+	/* No lock was lost from this session up to the current one;
+	 * 0 = none. */
 	uint64_t intact_since;
 	uint64_t seen; /* grant count in the last poll's response */
 	struct list held;

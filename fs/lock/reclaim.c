@@ -73,9 +73,8 @@ static int reclaim_one(struct locks *l, struct caller *c, struct held *h)
 		return err ? err : TALLY_ESESSION;
 	if (err || !is_granted) {
 		reclaim_give_up(l, h,
-		    "lock lost because its session ended and it could not be "
-		    "reclaimed; the writes it covers fail until it is "
-		    "released");
+		    "lock lost because its session ended and it could not be reclaimed; "
+		    "the writes it covers fail until it is released");
 		return 0;
 	}
 	l->changes++;

@@ -106,8 +106,8 @@ void session_check_history(struct locks *l)
 	list_each(p, &l->held)
 	{
 		reclaim_give_up(l, held_of(p),
-		    "lock lost because the store was rolled back; the "
-		    "writes it covers fail until it is released");
+		    "lock lost because the store was rolled back; "
+		    "the writes it covers fail until it is released");
 	}
 }
 
@@ -313,8 +313,7 @@ static void session_lose_range(struct locks *l, const struct lock_request *rq)
 		if (held_same_owner(&h->rq, rq) && h->rq.start <= rq->end &&
 		    rq->start <= h->rq.end)
 			reclaim_give_up(l, h,
-			    "lock lost because its conversion had an unknown "
-			    "outcome");
+			    "lock lost because its conversion had an unknown outcome");
 	}
 }
 

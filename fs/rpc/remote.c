@@ -238,8 +238,8 @@ static tally_msec silent_since(struct remote *r)
 {
 	const tally_msec since = r->outage_ms[OUTAGE_ALL];
 
-	/* A node that has returned may need seconds for a fleet's handshakes.
-	 */
+	/* A node that has returned may need seconds for
+	 * a fleet's handshakes. */
 	if (since &&
 	    tally_is_alive_since(r->t,
 		MAX(since + r->away_ms, tally_clock_mono_ms() - POLL_SLOW_MS)))
@@ -420,8 +420,8 @@ static int exchange(struct remote *r, const struct tally_request *call,
 		return err;
 	r->next_warning_ms = tally_clock_mono_ms() + MALFORMED_PAUSE_MS;
 	tally_log(TALLY_LOG_WARN,
-	    "the daemon refused a request as malformed; upgrade it if it is "
-	    "older than tallyfs, or else report a bug",
+	    "the daemon refused a request as malformed; "
+	    "upgrade it if it is older than tallyfs, or else report a bug",
 	    F_BYTES(
 		"path", tally_bytes(call->target, strcspn(call->target, "?"))),
 	    F_STR("reason", a->error.text), F_END);
@@ -590,9 +590,8 @@ int remote_check_repeatable(struct remote *r, struct caller *c, int64_t sent_ms)
 	if (window_s > (uint64_t)age_ms / MS_PER_S)
 		return 0;
 	return tally_fail(&c->msg, TALLY_ENODATA,
-	    "the write may have been applied before the outage, and the "
-	    "cluster may no longer have its result; check before you repeat "
-	    "it");
+	    "the write may have been applied before the outage, and the cluster may no longer have its result; "
+	    "check before you repeat it");
 }
 
 static int read_patiently(struct remote *r, struct caller *c,

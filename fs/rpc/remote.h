@@ -58,8 +58,8 @@ void remote_free(struct remote *r);
 /* Let r begin with what another remote has measured of the same link. */
 void remote_inherit_congestion(struct remote *r, const struct remote *from);
 /* When a write is refused because c's lock session has ended, fn may return
- * another one under which to repeat it, or else 0. Call before remote_start().
- */
+ * another one under which to repeat it, or else 0.
+ * Call before remote_start(). */
 void remote_on_fence_refused(struct remote *r,
     uint64_t (*fn)(void *arg, const struct caller *c), void *arg);
 /* Start the thread that monitors the daemon, after the last fork. */
@@ -166,8 +166,8 @@ void remote_refresh_key(struct remote *r);
 bool remote_is_tenant(struct remote *r, const char *name);
 /* Append the result of tally_cluster_id() to out. */
 void remote_cluster_id(struct remote *r, struct tally_buf *out);
-/* The bytes of content that a commit may carry; 0 until a node has reported it.
- */
+/* The bytes of content that a commit may carry;
+ * 0 until a node has reported it. */
 uint64_t remote_max_inline_blob(struct remote *r);
 /* The settings max_value_size, max_blob_size and blobs.grace. */
 size_t remote_max_value(struct remote *r);

@@ -124,8 +124,7 @@ static int call_fini(struct remote_call *k, int err)
 static int fail_malformed(struct caller *c)
 {
 	return tally_fail(&c->msg, TALLY_EIO,
-	    "malformed response from the daemon; check that tallyfs and tallyd "
-	    "have the same version");
+	    "malformed response from the daemon; check that tallyfs and tallyd have the same version");
 }
 
 /* Remove the attributes from the start of the response. */
@@ -619,9 +618,8 @@ int remote_check_writer(struct remote *r, struct caller *c)
 				  strcmp(role, "admin") != 0)))
 		err = tally_fail(&c->msg, TALLY_EPERM,
 		    "user %" PRIu32
-		    " needs the role readwrite to write or lock "
-		    "a file; see the mount's API key, or socket_role in "
-		    "tally.yaml(5)",
+		    " needs the role readwrite to write or lock a file; "
+		    "see the mount's API key, or socket_role in tally.yaml(5)",
 		    c->uid);
 	cJSON_Delete(json);
 	if (!err)

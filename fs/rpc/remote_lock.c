@@ -53,8 +53,8 @@ static int lock_run(struct remote *r, struct caller *c, struct remote_target *t,
 		json = json_parse(&a.body);
 		if (!cJSON_IsObject(json))
 			err = tally_fail(&c->msg, TALLY_EIO,
-			    "invalid lock response from the daemon; check that "
-			    "tallyfs and tallyd have the same version");
+			    "invalid lock response from the daemon; "
+			    "check that tallyfs and tallyd have the same version");
 	}
 	tally_response_fini(&a);
 	if (err)

@@ -118,8 +118,8 @@ void channel_pass_turn(void)
 
 /* A process that is being killed cannot fault in pages, and a request that the
  * kernel cannot copy fails with EIO instead of being resent. Only the start of
- * the buffer is made resident, because all of it would cost 1 MiB per thread.
- */
+ * the buffer is made resident, because all of it would cost 1 MiB
+ * per thread. */
 static void channel_touch(volatile uint8_t *buf, size_t len)
 {
 	for (size_t at = 0; at < len && at <= CHANNEL_RESIDENT;
@@ -222,8 +222,8 @@ int channel_start(struct fuse_session *se, bool maps_shared,
 	if (rc != -ENOTSUP)
 		return rc;
 	tally_log(TALLY_LOG_WARN,
-	    "libfuse was built without enable-custom-io: the mount will not "
-	    "survive a crash of tallyfs",
+	    "libfuse was built without enable-custom-io: "
+	    "the mount will not survive a crash of tallyfs",
 	    F_END);
 	return 0;
 }

@@ -3,8 +3,8 @@
  * Intercepts libfuse's I/O on /dev/fuse. This lets the supervisor see requests,
  * and can enable FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6), which libfuse supports
  * only from 3.17. Without it, MAP_SHARED fails with ENODEV on direct_io files.
- * That is the only way to refuse a mapping, because mmap(2) sends no request.
- */
+ * That is the only way to refuse a mapping, because mmap(2) sends
+ * no request. */
 #ifndef TALLY_FS_SUPERVISOR_CHANNEL_H
 #define TALLY_FS_SUPERVISOR_CHANNEL_H
 

@@ -147,8 +147,7 @@ static void dropper_report(void)
 {
 	if (!state.has_failed)
 		tally_log(TALLY_LOG_ERROR,
-		    "cannot drop cached pages: reads of changing blobs may be "
-		    "wrong; mount again",
+		    "cannot drop cached pages: reads of changing blobs may be wrong; mount again",
 		    F_STR("error", strerror(errno)), F_END);
 	state.has_failed = true;
 }

@@ -33,8 +33,8 @@ void dropper_start(struct fuse_session *se);
  * dropper. Any thread. */
 uint64_t dropper_send(uint64_t id, uint64_t size);
 /* Wait for the drop with this ticket, which may be 0, within the limits above,
- * or until c, unless it is NULL, is interrupted. Any thread, with no lock held.
- */
+ * or until c, unless it is NULL, is interrupted.
+ * Any thread, with no lock held. */
 void dropper_wait(const struct caller *c, uint64_t ticket);
 
 #endif

@@ -39,8 +39,8 @@ struct supervisor_init {
 	struct fuse_init_in in;
 };
 
-/* Shared by the supervisor and its workers. Pages are allocated on first use.
- */
+/* Shared by the supervisor and its workers. Pages are allocated on
+ * first use. */
 struct supervisor_shared {
 	uint64_t stamp; /* identifies the layout */
 	uint64_t id;
@@ -86,8 +86,8 @@ static const char supervisor_records_name[] = "tallyfs-records";
 
 static _Thread_local uint64_t supervisor_unique;
 
-/* Records are raw structs, so only a build with the same layout can read them.
- */
+/* Records are raw structs, so only a build with the same layout can
+ * read them. */
 static uint64_t supervisor_stamp(void)
 {
 	return tree_stamp() ^ sizeof(struct supervisor_shared);
@@ -198,8 +198,7 @@ int supervisor_init(bool is_mounted)
 		supervisor_drop(supervisor_records_name);
 	if (!supervisor_map(supervisor_new_records())) {
 		tally_log(TALLY_LOG_WARN,
-		    "cannot allocate recovery records: the mount will not "
-		    "survive a crash",
+		    "cannot allocate recovery records: the mount will not survive a crash",
 		    F_STR("error", strerror(errno)), F_END);
 		return fuse;
 	}

@@ -29,8 +29,8 @@ enum {
 	SUPERVISOR_INODES_MAX = 1 << 20,
 	SUPERVISOR_HANDLES_MAX = 1 << 16,
 	SUPERVISOR_NAME_MAX = 255,
-	/* More crashes than this in SUPERVISOR_WINDOW_S seconds end the mount.
-	 */
+	/* More crashes than this in SUPERVISOR_WINDOW_S seconds end
+	 * the mount. */
 	SUPERVISOR_CRASHES_MAX = 5,
 	SUPERVISOR_WINDOW_S = 60,
 	SUPERVISOR_NOTIFY_RESEND = 7, /* from FUSE 7.40 */
@@ -98,8 +98,8 @@ bool supervisor_has_handed_over(void);
 
 /* --- workers */
 
-/* A random ID shared by all workers of this mount; 0 if there are no records.
- */
+/* A random ID shared by all workers of this mount;
+ * 0 if there are no records. */
 uint64_t supervisor_id(void);
 /* Fork workers; call after mounting and before starting threads. Returns true
  * in each worker. The supervisor exits with the status of a worker that exits

@@ -50,8 +50,8 @@ void invalidation_map_add_move(
     struct invalidation_map *m, uint64_t revision, uint64_t ino);
 uint64_t invalidation_map_last_move(struct invalidation_map *m, uint64_t ino);
 
-/* Return the revision of the last known change of path or of a name below it.
- */
+/* Return the revision of the last known change of path or of a name
+ * below it. */
 uint64_t invalidation_map_last(
     struct invalidation_map *m, struct tally_bytes path);
 /* Return the highest revision that was recorded for any path. */

@@ -272,33 +272,31 @@ static const struct {
 } tree_hints[] = {
     {"ctl",
 	"ctl/ has a fixed set of commands; see `ls ctl` and `cat ctl/NAME`. "
-	"Count with `echo KEY >ctl/bump`, set with `echo VALUE >keys/KEY`, "
-	"delete with `rm keys/KEY`, expire with `echo KEY 60 >ctl/ttl`, "
-	"lock with `flock keys/KEY COMMAND`, back up with `echo LABEL "
-	">backups/new`"},
-    {"backups", "take a backup with `echo LABEL >backups/new`, delete one with "
-		"`rm -r backups/ID`, and restore one with `echo ID "
-		">ctl/restore` or `tally restore --from FILE`"},
-    {"events", "events/ has one file per topic and no directories; publish "
-	       "with `echo TEXT >>events/TOPIC`"},
-    {"watch", "a watch can only be read: `cat watch/app%2Fhost` reports the "
-	      "changes of keys/app/host"},
-    {"history", "the past can only be read; bring a key back with `cp "
-		"history/10m-ago/keys/KEY keys/KEY`"},
-    {"cluster", "cluster/ only shows the state; change it with `echo transfer "
-		"NAME >ctl/leader`, `echo remove NAME >ctl/member` or `echo 1 "
-		">ctl/drain`"},
-    {"auth", "auth/ only shows the state; change it with `tally key create "
-	     "NAME`, `echo NAME >ctl/key/revoke` or `echo NAME "
-	     ">ctl/tenant/create`"},
-    {"config", "this file only shows the settings; change one with `echo NAME "
-	       "VALUE >ctl/config`"},
-    {"limits", "this file only shows the limits; change one with `tally limits "
-	       "NAME=NUMBER`"},
-    {"logs", "logs/ can only be read; choose the detail with `echo debug "
-	     ">ctl/log-level`"},
-    {"", "only keys/, cache/, blobs/ and events/ store data, as in `echo VALUE "
-	 ">keys/KEY`, and commands go to ctl/; see README"},
+	"Count with `echo KEY >ctl/bump`, set with `echo VALUE >keys/KEY`, delete with `rm keys/KEY`, "
+	"expire with `echo KEY 60 >ctl/ttl`, lock with `flock keys/KEY COMMAND`, back up with `echo LABEL >backups/new`"},
+    {"backups",
+	"take a backup with `echo LABEL >backups/new`, delete one with `rm -r backups/ID`, "
+	"and restore one with `echo ID >ctl/restore` or `tally restore --from FILE`"},
+    {"events", "events/ has one file per topic and no directories; "
+	       "publish with `echo TEXT >>events/TOPIC`"},
+    {"watch",
+	"a watch can only be read: `cat watch/app%2Fhost` reports the changes of keys/app/host"},
+    {"history",
+	"the past can only be read; bring a key back with `cp history/10m-ago/keys/KEY keys/KEY`"},
+    {"cluster",
+	"cluster/ only shows the state; "
+	"change it with `echo transfer NAME >ctl/leader`, `echo remove NAME >ctl/member` or `echo 1 >ctl/drain`"},
+    {"auth",
+	"auth/ only shows the state; "
+	"change it with `tally key create NAME`, `echo NAME >ctl/key/revoke` or `echo NAME >ctl/tenant/create`"},
+    {"config",
+	"this file only shows the settings; change one with `echo NAME VALUE >ctl/config`"},
+    {"limits",
+	"this file only shows the limits; change one with `tally limits NAME=NUMBER`"},
+    {"logs",
+	"logs/ can only be read; choose the detail with `echo debug >ctl/log-level`"},
+    {"", "only keys/, cache/, blobs/ and events/ store data, "
+	 "as in `echo VALUE >keys/KEY`, and commands go to ctl/; see README"},
 };
 
 enum { TREE_ROWS_MAX = 255, TREE_PATH_MAX = 64 };

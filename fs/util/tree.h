@@ -31,8 +31,8 @@ enum tree_kind {
 	TREE_LOG,        /* grows while it is open */
 	TREE_HISTORY,    /* any time or revision is a point, none is listed */
 	TREE_POINT,      /* a past state; not listed */
-	TREE_POINT_LINK, /* to the present meaning of a relative time or backup
-			  */
+	TREE_POINT_LINK, /* to the present meaning of a relative time
+			  * or backup */
 	TREE_PAST_ROOT,  /* its keys or blobs */
 	TREE_PAST_ENTRY, /* an entry of any kind, at any depth below those */
 	TREE_WATCHES,    /* any name is a watch, none is listed */

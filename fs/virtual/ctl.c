@@ -324,8 +324,8 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 	c->msg.text[0] = '\0';
 	if (s->op->returns_secret && !s->readable)
 		err = tally_fail(&c->msg, TALLY_EINVAL,
-		    "the response is a secret that can be read only from the "
-		    "same descriptor; open the file with `exec 3<>%s`",
+		    "the response is a secret that can be read only from the same descriptor; "
+		    "open the file with `exec 3<>%s`",
 		    s->op->ctl);
 	else
 		err = ctl_command_run(fs, c, s->op, line, &response);
@@ -420,15 +420,13 @@ static int ctl_frame(const struct ctl_session *s, struct tally_bytes body,
 		return 0;
 	if (ctl_is_json(tail))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "the JSON object does not end in this write; if the shell "
-		    "has split it, use: printf '%%s\\n' \"$json\" | jq -c . "
-		    ">%s",
+		    "the JSON object does not end in this write; "
+		    "if the shell has split it, use: printf '%%s\\n' \"$json\" | jq -c . >%s",
 		    s->op->ctl);
 	if (ctl_may_be_cut(body, *out_len > 0))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "the write may end in the middle of a command; end each "
-		    "command with a newline, and give echo one argument: echo "
-		    "\"$key $value\" >%s",
+		    "the write may end in the middle of a command; "
+		    "end each command with a newline, and give echo one argument: echo \"$key $value\" >%s",
 		    s->op->ctl);
 	*out_len = s->held.len;
 	return 0;
@@ -467,8 +465,8 @@ static int ctl_run_all(struct fs *fs, struct caller *c, struct ctl_session *s,
 		*out_done = body.len;
 	else if (len < s->held.len || before >= SPLIT_BYTES)
 		s->error = err;
-	/* A buffered writer, such as Python's, sends it again when it closes.
-	 */
+	/* A buffered writer, such as Python's,
+	 * sends it again when it closes. */
 	if (err == TALLY_EUNKNOWN && caller_is_signalled(c))
 		s->error = err;
 	tally_buf_drop(&s->held, err ? s->held.len : end);
@@ -517,8 +515,7 @@ int ctl_flush(struct fs *fs, struct caller *c, struct ctl_session *s)
 	if (!s->error && line_trim(tally_buf_bytes(&s->held)).len)
 		err = s->error = ctl_refuse(fs, c, s,
 		    tally_fail(&c->msg, TALLY_EINVAL,
-			"the last command is incomplete and was not run; end "
-			"it with a newline"));
+			"the last command is incomplete and was not run; end it with a newline"));
 	(void)pthread_mutex_unlock(&s->run);
 	return err;
 }

@@ -3,8 +3,8 @@
  * Control files. Each command written runs one API operation before write(2)
  * returns, with the rights of the user who opened the file; lines starting with
  * '#' are comments. Responses can be read from the same descriptor. Each user's
- * recent responses and last error are retained. All functions are thread-safe.
- */
+ * recent responses and last error are retained.
+ * All functions are thread-safe. */
 #ifndef TALLY_FS_VIRTUAL_CTL_H
 #define TALLY_FS_VIRTUAL_CTL_H
 

@@ -256,14 +256,12 @@ void ctl_command_usage(const struct op *op, struct tally_buf *out)
 		    out);
 	if (op->returns_secret)
 		tally_buf_printf(out,
-		    "\nThe response can be read only from the descriptor that "
-		    "you wrote to:\n  exec 3<>%s; echo ... >&3; cat <&3; exec "
-		    "3>&-\n",
+		    "\nThe response can be read only from the descriptor that you wrote to:\n"
+		    "  exec 3<>%s; echo ... >&3; cat <&3; exec 3>&-\n",
 		    op->ctl);
 	else
 		tally_buf_printf(out,
-		    "\nRead responses from the descriptor that you wrote to. "
-		    "Your last %d follow.\n",
+		    "\nRead responses from the descriptor that you wrote to. Your last %d follow.\n",
 		    CTL_HISTORY);
 	call_fini(&call);
 }
@@ -316,8 +314,7 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	c->waits_for = waits_for;
 	if (err == TALLY_EINTR)
 		err = tally_fail(&c->msg, ctl_abandoned(c),
-		    "interrupted; the command may still take effect, so check "
-		    "before you repeat it");
+		    "interrupted; the command may still take effect, so check before you repeat it");
 	cJSON_Delete(document);
 	return err;
 }

@@ -250,8 +250,7 @@ static int past_list(
 	if (!err && *past.gaps)
 		fs->record_error(fs, c, "list", dir->name,
 		    tally_fail(&c->msg, TALLY_ERANGE,
-			"these paths were purged or excluded from the history, "
-			"and are left out: %s",
+			"these paths were purged or excluded from the history, and are left out: %s",
 			past.gaps));
 	for (size_t i = 0; !err && dir_get(&fetched, i, &e); i++) {
 		e.attr.ino = ino_of(dir, e.name, &e.attr);
@@ -357,8 +356,7 @@ static void window_free(struct handle *h)
 static int refuse(struct caller *c)
 {
 	return tally_fail(&c->msg, TALLY_EREADONLY,
-	    "past states are read-only; use `tally restore` or copy the files "
-	    "to bring them back");
+	    "past states are read-only; use `tally restore` or copy the files to bring them back");
 }
 
 /* The pages that the kernel has cached may have been read by another user, or

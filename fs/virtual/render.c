@@ -471,8 +471,7 @@ static int render_status(
 	if (!err && !cJSON_HasObjectItem(doc, field) &&
 	    cJSON_HasObjectItem(doc, "tenant"))
 		err = tally_fail(&c->msg, TALLY_EPERM,
-		    "an API key with a prefix or a tenant cannot see the state "
-		    "of the cluster");
+		    "an API key with a prefix or a tenant cannot see the state of the cluster");
 	if (!err)
 		render_scalar(
 		    cJSON_GetObjectItemCaseSensitive(doc, field), out);

@@ -353,8 +353,8 @@ static int publish_write(
 
 	if (f->lacks_newline && body.len && tally_bytes_cut(&body, '\n').len)
 		return tally_fail(&c->msg, TALLY_EINVAL,
-		    "the previous write was published as a whole event; write "
-		    "each line at once, with its newline");
+		    "the previous write was published as a whole event; "
+		    "write each line at once, with its newline");
 	is_whole = !line_began(&f->line) && is_whole_event(body);
 	err = publish_lines(fs, c, h, body);
 	if (!err && is_whole)
@@ -390,8 +390,8 @@ static int topic_write(
 	return err;
 }
 
-/* Publish an unterminated line, unless "owner" is given and did not write it.
- */
+/* Publish an unterminated line, unless "owner" is given and did not
+ * write it. */
 static int end_line(
     struct fs *fs, struct caller *c, struct handle *h, const uint64_t *owner)
 {

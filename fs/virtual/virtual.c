@@ -343,8 +343,8 @@ const struct inode_ops virtual_dir_ops = {
 /* --- rendered files */
 
 /* Programs such as tar expect st_size to match what they read, and fstat(2)
- * names no handle. Each lookup, and so each open, therefore gets its own view.
- */
+ * names no handle. Each lookup, and so each open,
+ * therefore gets its own view. */
 static unsigned file_choose_view(struct inode *n)
 {
 	return n->row->kind == TREE_LINK ? 0 : ++n->last_view % INODE_VIEWS;

@@ -474,8 +474,7 @@ static void audit_report_altered(struct audit *a)
 	json_str(audit_begin(a, "gap"), "reason", "altered");
 	json_u64(&a->json, "anchor", a->opts.anchor.last);
 	tally_log_security(TALLY_LOG_ERROR, "audit_altered",
-	    "the audit trail was shortened or rewritten while tallyd was "
-	    "stopped",
+	    "the audit trail was shortened or rewritten while tallyd was stopped",
 	    F_STR("dir", a->dir), F_U64("line", a->n + 1), F_END);
 	audit_end(a);
 }

@@ -180,8 +180,8 @@ struct audit_verifier {
 	struct audit_report *report;
 };
 
-/* Return NULL or the defect. The oldest line supplies the initial chain value.
- */
+/* Return NULL or the defect. The oldest line supplies the initial
+ * chain value. */
 static const char *audit_check(
     struct audit_verifier *v, const struct audit_line *line)
 {
@@ -205,13 +205,11 @@ static const char *audit_check(
 		return "this line, or the one before it, was changed";
 	if (line->n == v->anchor->last &&
 	    memcmp(chain, v->anchor->chain, sizeof(chain)) != 0)
-		return "the lines up to this one differ from the anchor in the "
-		       "store";
+		return "the lines up to this one differ from the anchor in the store";
 	if (audit_is_event(line, "gap") &&
 	    tally_bytes_eq(audit_member(line->body, ",\"reason\":\""),
 		tally_bytes_str("altered")))
-		return "the lines before this one were shortened or rewritten "
-		       "while tallyd was stopped";
+		return "the lines before this one were shortened or rewritten while tallyd was stopped";
 	return NULL;
 }
 

@@ -6,8 +6,8 @@
  *     X(id, name, member of struct conf, kind, default, min, max)
  *
  * A NULL default is computed by conf_fill(). min and max bound a number, a
- * string's length or an address's port. Fields of a section must be adjacent.
- */
+ * string's length or an address's port. Fields of a section must
+ * be adjacent. */
 X(NODE_ID, "node_id", node_id, U64, "0", 0, UINT64_MAX)
 X(NAME, "name", name, STR, "", 0, 63)
 X(DATA_DIR, "data_dir", data_dir, STR, NULL, 1, 800)

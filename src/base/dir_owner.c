@@ -86,8 +86,8 @@ int dir_owner_check(const char *dir, const uint8_t cluster[DIR_OWNER_ID_LEN],
 	if (err || memcmp(owner, cluster, sizeof(owner)) == 0)
 		return err;
 	return tally_fail(msg, TALLY_EEXIST,
-	    "%s belongs to cluster %s, but this node to cluster %s; mount the "
-	    "right volume there, or use an empty directory",
+	    "%s belongs to cluster %s, but this node to cluster %s; "
+	    "mount the right volume there, or use an empty directory",
 	    dir, owner_name(owner, theirs) + PREFIX_LEN,
 	    owner_name(cluster, ours) + PREFIX_LEN);
 }

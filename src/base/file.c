@@ -136,8 +136,8 @@ static int check_untrusted(const struct stat *st, int flags, const char *path,
 		return 0;
 	if (!S_ISREG(st->st_mode))
 		return tally_fail(msg, TALLY_EPERM,
-		    "%s is not a regular file, and another user could have put "
-		    "it there; remove it, or use another name",
+		    "%s is not a regular file, and another user could have put it there; "
+		    "remove it, or use another name",
 		    path);
 	if ((flags & O_ACCMODE) != O_RDONLY &&
 	    (st->st_uid != creator || st->st_nlink > 1))
@@ -161,15 +161,15 @@ static int fail_open(
 	    fstatat(parent_fd, leaf, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
 	    S_ISLNK(st.st_mode))
 		return tally_fail(msg, TALLY_EPERM,
-		    "%s is a symbolic link, which is not followed here; remove "
-		    "it, or replace it with what it points to",
+		    "%s is a symbolic link, which is not followed here; "
+		    "remove it, or replace it with what it points to",
 		    path);
 	errno = sys;
 	return tally_fail_errno(msg, "open", path);
 }
 
-/* Sync the directory at_fd, which contains path and may be opened with O_PATH.
- */
+/* Sync the directory at_fd, which contains path and may be opened
+ * with O_PATH. */
 static int sync_dir_at(int at_fd, const char *path, struct tally_errmsg *msg)
 {
 	const int fd = openat(at_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -237,8 +237,8 @@ static bool is_in_proc(int fd)
 }
 
 /* Move p along trusted links until its leaf is missing or is not a link. A link
- * in /proc is left to the kernel: it leads to an open file and not to a path.
- */
+ * in /proc is left to the kernel: it leads to an open file and not
+ * to a path. */
 static int place_follow(struct place *p, struct tally_errmsg *msg)
 {
 	bool is_link = true;
@@ -310,8 +310,8 @@ static int place_descend(
 	return err;
 }
 
-/* Move p to the last component of at, which is the unresolved end of p->path.
- */
+/* Move p to the last component of at, which is the unresolved end
+ * of p->path. */
 static int place_walk(const struct tally_dir *dir, struct place *p, char *at,
     mode_t make_mode, struct tally_errmsg *msg)
 {
@@ -544,8 +544,7 @@ int tally_tmpdir_check(struct tally_errmsg *msg)
 		return err;
 	if (!tally_file_is_trusted(fd, &ours))
 		err = tally_fail(msg, TALLY_EPERM,
-		    "another user could replace temporary files in %s; set "
-		    "TMPDIR to a directory of your own",
+		    "another user could replace temporary files in %s; set TMPDIR to a directory of your own",
 		    dir);
 	(void)close(fd);
 	return err;
@@ -950,8 +949,8 @@ int tally_new_file_open_output(const char *path, mode_t mode,
 	return err;
 }
 
-/* Give the new file its name, and clear d->temp if that name no longer exists.
- */
+/* Give the new file its name, and clear d->temp if that name no
+ * longer exists. */
 static int new_file_publish(struct tally_new_file *d)
 {
 	const int at = d->parent_fd;

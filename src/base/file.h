@@ -90,8 +90,8 @@ void tally_dir_close(struct tally_dir *dir);
  * mode applies to all of them. */
 int tally_dir_make(const struct tally_dir *dir, const char *name, mode_t mode,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Create one directory with mode 0700, or fail with TALLY_EEXIST. Not synced.
- */
+/* Create one directory with mode 0700, or fail with TALLY_EEXIST.
+ * Not synced. */
 int tally_dir_create(const struct tally_dir *dir, const char *name,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Make creations, renames and removals in the directory name durable. */
@@ -207,8 +207,8 @@ int tally_new_file_open_output(const char *path, mode_t mode,
  * case. On error the old contents remain, unless only the last step failed. */
 int tally_new_file_commit(
     struct tally_new_file *d, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Remove the temporary file. Does nothing if d is released or failed to open.
- */
+/* Remove the temporary file. Does nothing if d is released or failed
+ * to open. */
 void tally_new_file_discard(struct tally_new_file *d);
 
 /* Write data to a new file and commit it. */

@@ -193,8 +193,8 @@ static int act_as_owner(const struct path_exposure *e, struct tally_errmsg *msg)
 	if (fd < 0)
 		return tally_fail(msg, TALLY_EPERM,
 		    "%s belongs to user %u, who cannot reach it by that path; "
-		    "to work there safely, root needs CAP_SYS_ADMIN and Linux "
-		    "5.12. Move the directory, or run this as that user",
+		    "to work there safely, root needs CAP_SYS_ADMIN and Linux 5.12. "
+		    "Move the directory, or run this as that user",
 		    e->path.s, (unsigned)owner);
 	(void)close(fd);
 	return 0;
@@ -203,8 +203,8 @@ static int act_as_owner(const struct path_exposure *e, struct tally_errmsg *msg)
 static int fail_shared(const char *dir, struct tally_errmsg *msg)
 {
 	return tally_fail(msg, TALLY_EPERM,
-	    "other users can write to %s, and could substitute their own "
-	    "files; use a directory that only its owner can change",
+	    "other users can write to %s, and could substitute their own files; "
+	    "use a directory that only its owner can change",
 	    dir);
 }
 

@@ -79,8 +79,7 @@ static int admit(struct job_pool *p, struct tally_errmsg *msg)
 		p->threads++;
 	if (!p->threads)
 		return tally_fail(msg, TALLY_EBUSY,
-		    "cannot start a %s thread; check the limits on processes "
-		    "and memory",
+		    "cannot start a %s thread; check the limits on processes and memory",
 		    p->opts.name);
 	return 0;
 }

@@ -140,8 +140,7 @@ static int parse_levels(
 		out[module] = tally_log_level_find(trim(word));
 		if (out[module] < 0)
 			return tally_fail(msg, TALLY_EINVAL,
-			    "must be one of debug, info, warning, error, "
-			    "critical, not '%.*s'",
+			    "must be one of debug, info, warning, error, critical, not '%.*s'",
 			    shown(word), word.len ? (const char *)word.p : "");
 		text += len;
 	} while (*text++);

@@ -77,8 +77,8 @@ void tally_log_to(enum tally_log_name log, const char *file,
 /* The caller must limit the rate of events that a client can cause. */
 #define tally_log_security(level, event, ...)                                  \
 	tally_log_to(TALLY_LOG_SECURITY, __FILE__, level, event, __VA_ARGS__)
-/* Log a critical error and abort. The next start recovers as after any crash.
- */
+/* Log a critical error and abort. The next start recovers as after
+ * any crash. */
 _Noreturn void tally_die(const char *msg, const char *what, int err);
 
 /* Validate a comma-separated list of LEVEL and MODULE=LEVEL, in any case.

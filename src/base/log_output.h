@@ -40,8 +40,8 @@ void log_output_stop(void);
 /* Return the number of lines that were dropped. */
 uint64_t log_output_dropped(void);
 
-/* Write a line to standard error only, with the time limits of a fatal message.
- */
+/* Write a line to standard error only, with the time limits
+ * of a fatal message. */
 void log_output_stderr(const char *line);
 
 /* Write a fatal message that ends with a newline. For log.c. */

@@ -48,8 +48,7 @@ static int check_part(
 	while (!err && (e = readdir(list)))
 		if (is_foreign(list, e->d_name, user))
 			err = tally_fail(msg, TALLY_EPERM,
-			    "%s%s does not belong to the daemon's user; as "
-			    "root, run `chown -R %u %s/`",
+			    "%s%s does not belong to the daemon's user; as root, run `chown -R %u %s/`",
 			    part, e->d_name, (unsigned)user, dir);
 	(void)closedir(list);
 	return err;

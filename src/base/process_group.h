@@ -48,8 +48,8 @@ bool process_group_poll(struct process_group *g);
  *
  * Returns 0 for exit status 0. Otherwise fails with TALLY_ETIMEDOUT after
  * limit_ms (0 = no limit), with TALLY_EINTR if interrupted returns true, or
- * with TALLY_EPRECOND. msg is then a predicate such as "exited with status 1".
- */
+ * with TALLY_EPRECOND. msg is then a predicate such as "exited with
+ * status 1". */
 int process_group_run(const char *command, tally_msec limit_ms,
     bool may_start_daemon, bool (*interrupted)(void *arg), void *arg,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Keeps secrets out of messages. Error messages, log lines and the displayed
- * configuration all pass through here, so their authors need not. Any thread.
- */
+ * configuration all pass through here, so their authors need not.
+ * Any thread. */
 #ifndef TALLY_BASE_REDACT_H
 #define TALLY_BASE_REDACT_H
 

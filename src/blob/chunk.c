@@ -322,8 +322,8 @@ bool chunk_unlink(struct chunks *c, const char *path)
 	return true;
 }
 
-/* Compare the chunk with data, which is cheaper than hashing or rewriting it.
- */
+/* Compare the chunk with data, which is cheaper than hashing or
+ * rewriting it. */
 static bool chunk_equals(const char *path, struct tally_bytes data)
 {
 	struct chunk_files f;
@@ -342,8 +342,8 @@ static bool chunk_equals(const char *path, struct tally_bytes data)
 }
 
 /* Rename the file tmp, which holds data, to path. A file cannot replace a split
- * chunk, so retain one that was stored concurrently and remove a corrupt one.
- */
+ * chunk, so retain one that was stored concurrently and remove
+ * a corrupt one. */
 static int chunk_rename(struct chunks *c, const char *tmp, const char *path,
     struct tally_bytes data)
 {

@@ -159,8 +159,8 @@ static int args_long_option(struct args *a, const char *word)
 	if (args_names_option(word, cli_opts[CLI_KEY_FILE].name) ||
 	    args_names_option(word, cli_opts[CLI_KEY_FILE].old_name))
 		return tally_fail(a->msg, TALLY_EINVAL,
-		    "%.*s is for an encryption key, and must follow a command "
-		    "that reads backups; for an API key, use --api-key-file",
+		    "%.*s is for an encryption key, and must follow a command that reads backups; "
+		    "for an API key, use --api-key-file",
 		    (int)strcspn(word, "="), word);
 	if (!has_call || !call_find_option(&a->c->call, words[0]))
 		return args_unknown_option(a, word, word);
@@ -233,8 +233,8 @@ static int args_unknown_command(struct args *a, const char *word)
 
 	if (!nearest.len && a->c->group && strcmp(a->c->group, "backup") == 0)
 		return tally_fail(a->msg, TALLY_EINVAL,
-		    "unknown command '%s'; use 'tally backup create [LABEL]', "
-		    "and then for a file 'tally backup download latest FILE'",
+		    "unknown command '%s'; "
+		    "use 'tally backup create [LABEL]', and then for a file 'tally backup download latest FILE'",
 		    word);
 	if (!nearest.len)
 		return tally_fail(
@@ -330,8 +330,8 @@ static bool args_expects_value(const struct cli *c)
 	return false;
 }
 
-/* Return true if the command takes any number of names, as rm(1) and cat(1) do.
- */
+/* Return true if the command takes any number of names,
+ * as rm(1) and cat(1) do. */
 static bool args_repeats(const struct cli *c)
 {
 	if (c->cmd->run == cli_get)
@@ -356,16 +356,16 @@ static int args_begin_tail(struct args *a)
 
 	if (op_choice("release|unlock|break", tally_bytes_str(*tail)) >= 0)
 		return tally_fail(a->msg, TALLY_EINVAL,
-		    "'%s' looks like a subcommand; use `tally lock release "
-		    "%s`, or to run that program, `tally lock %s -- %s`",
+		    "'%s' looks like a subcommand; "
+		    "use `tally lock release %s`, or to run that program, `tally lock %s -- %s`",
 		    *tail, name, name, *tail);
 	if (op_choice(verbs, tally_bytes_str(name)) >= 0 ||
 	    tally_bytes_eq(cli_nearest_command("lock", name),
 		tally_bytes_str("lock release")))
 		return tally_fail(a->msg, TALLY_EINVAL,
-		    "'%s' looks like a subcommand; use `tally lock list %s` or "
-		    "`tally lock release %s`, or to run a program under a lock "
-		    "of that name, `tally lock %s -- %s`",
+		    "'%s' looks like a subcommand; "
+		    "use `tally lock list %s` or `tally lock release %s`, "
+		    "or to run a program under a lock of that name, `tally lock %s -- %s`",
 		    name, *tail, *tail, name, *tail);
 	a->c->tail = tail;
 	return 0;
@@ -385,8 +385,7 @@ static int args_add_operand(struct args *a, const char *word)
 	}
 	if (!c->cmd->operands && c->n_args == CLI_ARGS_MAX)
 		return tally_fail(a->msg, TALLY_EINVAL,
-		    "more than %d operands; separate the items of a list by "
-		    "commas",
+		    "more than %d operands; separate the items of a list by commas",
 		    CLI_ARGS_MAX);
 	if (c->cmd->operands && c->n_args == c->cmd->max_args)
 		return tally_fail(
@@ -647,8 +646,7 @@ int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 		    "--id and --expect apply to a single operand");
 	if (c->shorthand && !c->group && !args_takes_name(c))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "'%s' takes no name of an entry, so it cannot follow blob "
-		    "or cache",
+		    "'%s' takes no name of an entry, so it cannot follow blob or cache",
 		    c->cmd->name);
 	err = c->cmd->operands ? args_check(c, msg) : args_bind(c, msg);
 	if (!err && c->given[CLI_AT] && c->space == TALLY_SPACE_CACHE)

@@ -71,10 +71,9 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 		return "; use sudo, or join the group that owns the socket";
 	if (err == TALLY_ECONN && !c->given[CLI_SOCKET] && !c->given[CLI_URL] &&
 	    strncmp(text, "cannot connect", strlen("cannot connect")) == 0)
-		return c->settings.file ? "; check the nodes, and their "
-					  "addresses in client.conf"
-					: "; is tallyd running? Use -s to "
-					  "specify its socket";
+		return c->settings.file
+			   ? "; check the nodes, and their addresses in client.conf"
+			   : "; is tallyd running? Use -s to specify its socket";
 	if (err == TALLY_EISDIR && c->cmd->run == cli_delete)
 		return "; add -r to delete its contents";
 	if (err == TALLY_EISDIR && c->cmd->run == cli_get)
@@ -87,9 +86,8 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 		return " (--local)";
 	if (err == TALLY_ESESSION && c->cmd->run != cli_lock &&
 	    getenv("TALLY_FENCE"))
-		return " (the write was fenced by TALLY_FENCE, whose lock is "
-		       "lost or belongs to another tenant or cluster; a job "
-		       "does not inherit -u, -s or -k from `tally lock`)";
+		return " (the write was fenced by TALLY_FENCE, whose lock is lost or belongs to another tenant or cluster; "
+		       "a job does not inherit -u, -s or -k from `tally lock`)";
 	return "";
 }
 
@@ -323,8 +321,7 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 			put_other_name(c, &b);
 		if (repeat)
 			tally_buf_printf(&b,
-			    " (repeat it with --id %s: it will be applied only "
-			    "once)",
+			    " (repeat it with --id %s: it will be applied only once)",
 			    repeat);
 		tally_buf_u8(&b, '\n');
 	}
@@ -399,8 +396,8 @@ static bool accepts_input(const struct op_arg *arg)
 	       arg->flags & ARG_SECRET;
 }
 
-/* Replace a value, a secret or a JSON document that is "-" with standard input.
- */
+/* Replace a value, a secret or a JSON document that is "-" with
+ * standard input. */
 static int cli_substitute_input(struct cli *c)
 {
 	const struct op_schema *schema = c->call.op->schema();
@@ -596,8 +593,7 @@ void cli_warn_of_zone(const char *point)
 	/* This fails if the point has a zone already. */
 	if (tally_clock_parse(local, &unused))
 		(void)fprintf(stderr,
-		    "tally: warning: %s is taken as UTC; for local time, write "
-		    "'%s'\n",
+		    "tally: warning: %s is taken as UTC; for local time, write '%s'\n",
 		    point, local);
 }
 
@@ -619,9 +615,8 @@ static int cli_run_command(struct cli *c)
 #ifdef CLIENTS_ONLY
 	if (c->given[CLI_DATA_DIR])
 		return cli_fail(c, NULL, TALLY_ENOTSUP,
-		    "--data-dir needs libraft, which this build lacks "
-		    "(--disable-server); use the program that comes with "
-		    "tallyd");
+		    "--data-dir needs libraft, which this build lacks (--disable-server); "
+		    "use the program that comes with tallyd");
 #endif
 	c->print = c->cmd->print;
 	if (cli_options(c->cmd) & CLI_ONLINE)

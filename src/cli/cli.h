@@ -216,8 +216,8 @@ uint64_t cli_options(const struct cli_cmd *cmd);
 /* --- names.c; group is the first word of a two-word name, or NULL */
 
 /* Return the command that word, a synonym or an alias names, or NULL. An alias
- * may imply an operand or option, which is stored in *out_word; else NULL is.
- */
+ * may imply an operand or option, which is stored in *out_word;
+ * else NULL is. */
 const struct cli_cmd *cli_find_command(
     const char *group, const char *word, const char **out_word);
 /* Return the option of cmd that replaces a former "--NAME" or "--NAME=VALUE",
@@ -518,8 +518,8 @@ void cli_print_history_status(const cJSON *json);
  * has made shorter than its age limit. */
 void cli_print_history_shortfall(const cJSON *json, const char *label);
 /* Return a copy of a daemon's message in which the commands that restore or
- * that change the history have this connection's options. The caller frees it.
- */
+ * that change the history have this connection's options.
+ * The caller frees it. */
 char *cli_complete_advice(const struct cli *c, const char *text);
 void cli_print_key(const cJSON *json);
 void cli_print_keys(const cJSON *json);

@@ -70,8 +70,8 @@ static void complete_options(const struct cli *c, const char *partial)
 		complete_choices(partial, call_arg_name(arg, name));
 }
 
-/* Send c->call with a short deadline. Return the array of this name, or NULL.
- */
+/* Send c->call with a short deadline. Return the array of this name,
+ * or NULL. */
 static const cJSON *complete_fetch(struct cli *c, const char *list)
 {
 	c->number[CLI_TIMEOUT] = 1;
@@ -130,8 +130,8 @@ static void complete_keys(struct cli *c, const char *partial)
 		    slash ? (int)dir_len + 1 : 0, partial,
 		    cli_field(item, "name"),
 		    cli_field_is(item, "type", "dir") ? "/" : "");
-		/* The shell would not accept the full name of an ambiguous one.
-		 */
+		/* The shell would not accept the full name
+		 * of an ambiguous one. */
 		if (!strchr(key, '\n') &&
 		    !tally_name_parse(
 			tally_bytes_str(key), 0, &space, &dir, NULL))

@@ -23,8 +23,7 @@ static const char help_overview[] =
     "  revert PATH [--since 2h]    undo the last edit, or all since\n"
     "\n"
     "  apply DIR PREFIX            publish a directory in one revision\n"
-    "  mirror PREFIX DIR           maintain a local copy, and reload a "
-    "service\n"
+    "  mirror PREFIX DIR           maintain a local copy, and reload a service\n"
     "  rollout PREFIX              show which host runs which version\n"
     "\n"
     "  status, doctor              show the cluster's health, or diagnose it\n"
@@ -167,27 +166,24 @@ void cli_print_help(const struct cli *c, FILE *f)
 	}
 	if (c->lists_all || (c->shorthand && !c->cmd))
 		call_put_paragraph(
-		    "Entries are named /keys/NAME, /blobs/NAME and "
-		    "/cache/NAME, as in a mount, and NAME is short for "
-		    "/keys/NAME. After 'tally blob' or 'tally cache', which "
-		    "may precede any command that takes a name, it is in that "
-		    "namespace instead. 'tally blob get|put NAME [FILE]' reads "
-		    "or writes a local file.",
+		    "Entries are named /keys/NAME, /blobs/NAME and /cache/NAME, "
+		    "as in a mount, and NAME is short for /keys/NAME. "
+		    "After 'tally blob' or 'tally cache', "
+		    "which may precede any command that takes a name, it is in that namespace instead. "
+		    "'tally blob get|put NAME [FILE]' reads or writes a local file.",
 		    &out);
 	if (c->lists_all) {
 		tally_buf_str(&out, "\nOptions:\n");
 		help_put_options(&out, CLI_GLOBAL);
 		call_put_paragraph(
-		    "'tally help COMMAND' describes one command. '--' ends the "
-		    "options. A value of '-' is read from standard input. A "
-		    "duration is a number of seconds, or ends in s, m, h or d. "
-		    "In every command, ls stands for list and rm for delete, "
-		    "and put and set are interchangeable.",
+		    "'tally help COMMAND' describes one command. '--' ends the options. "
+		    "A value of '-' is read from standard input. "
+		    "A duration is a number of seconds, or ends in s, m, h or d. "
+		    "In every command, ls stands for list and rm for delete, and put and set are interchangeable.",
 		    &out);
 		call_put_paragraph(
-		    "Exit status: 0 success, 1 refused (not found, comparison "
-		    "failed, ...), 2 usage error, 3 no daemon or no quorum, 4 "
-		    "outcome of a write unknown.",
+		    "Exit status: 0 success, 1 refused (not found, comparison failed, ...), "
+		    "2 usage error, 3 no daemon or no quorum, 4 outcome of a write unknown.",
 		    &out);
 	}
 	(void)fwrite(out.p, 1, out.len, f);

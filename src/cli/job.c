@@ -32,8 +32,8 @@ int cli_poll(struct cli *c, const char *done, const char *total)
 		bool shows =
 		    isatty(STDERR_FILENO) && tally_clock_mono_ms() >= show_at;
 
-		/* The cursor returns to the start, for an error to overwrite.
-		 */
+		/* The cursor returns to the start,
+		 * for an error to overwrite. */
 		if (shows)
 			(void)fprintf(stderr, "%s: %s of %s\033[K\r",
 			    c->cmd->name, cli_field(cli_json(c), done),
@@ -65,8 +65,7 @@ int cli_job(struct cli *c)
 		return status;
 	if (cli_state_is(c, "idle"))
 		return cli_fail(c, c->subject, TALLY_EIO,
-		    "the node restarted before it finished, possibly to repair "
-		    "itself; see `tally status`");
+		    "the node restarted before it finished, possibly to repair itself; see `tally status`");
 	if (cli_state_is(c, "running") && !c->given[CLI_JSON])
 		(void)puts("started");
 	else if (!cli_state_is(c, "failed") || c->given[CLI_JSON])

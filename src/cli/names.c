@@ -110,8 +110,7 @@ static const char *const foreign[][3] = {
  * The first match applies. */
 static const char *const foreign_options[][3] = {
     {"get", "--prefix|--recurse|-recurse|--recursive|-r|--keys-only|-keys",
-	"use 'tally list -r PREFIX' for names, or 'tally dump PREFIX' for "
-	"values"},
+	"use 'tally list -r PREFIX' for names, or 'tally dump PREFIX' for values"},
     {"delete|list", "--prefix|--recurse|-recurse|-R", "use -r PATH"},
     {"list", "-a|--all", "omit it; no entry is hidden"},
     {"delete", "-f|--force", "omit it; with -r, use --yes"},
@@ -128,8 +127,7 @@ static const char *const foreign_options[][3] = {
 	"omit it, and then run 'tally backup download latest FILE'"},
     {"key create", "--ro", "use --role readonly"},
     {"cp", "-r|-R|-a|--recursive",
-	"for a directory, use 'tally import DIR PREFIX' or 'tally export DIR "
-	"PREFIX'"},
+	"for a directory, use 'tally import DIR PREFIX' or 'tally export DIR PREFIX'"},
     {"restore", "--list", "use 'tally backup list'"},
     {"lock", "-w", "use --wait DURATION"},
     {"lock", "-c|--command", "use 'tally lock NAME sh -c COMMAND'"},

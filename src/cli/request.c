@@ -127,8 +127,7 @@ void cli_take_point(struct cli *c)
 	if (!*c->response.gaps)
 		return;
 	(void)fprintf(stderr,
-	    "tally: warning: these paths were purged or excluded from the "
-	    "history, and are left out: %s\n",
+	    "tally: warning: these paths were purged or excluded from the history, and are left out: %s\n",
 	    c->response.gaps);
 }
 
@@ -179,8 +178,8 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	if ((op->slow || reads_past(&c->call)) && !c->given[CLI_TIMEOUT])
 		request->deadline_ms = REQUEST_SLOW_MS;
 	c->id = NULL;
-	/* The requests of `tally lock` itself are neither fenced nor replayed.
-	 */
+	/* The requests of `tally lock` itself are neither fenced
+	 * nor replayed. */
 	if (opts & CLI_BIT(CLI_ID) && cli_options(c->cmd) & CLI_BIT(CLI_ID) &&
 	    !request->idempotency) {
 		c->id = c->given[CLI_ID] ? c->given[CLI_ID] : cli_random_id(c);

@@ -419,17 +419,16 @@ int call_set_space(
 		return space != TALLY_SPACE_CACHE
 			   ? 0
 			   : tally_fail(msg, TALLY_EINVAL,
-				 "the cache has no history; name a key or a "
-				 "blob");
+				 "the cache has no history; name a key or a blob");
 	(void)snprintf(name, sizeof(name), "%s%s", prefixes[space],
 	    op->name + strlen(prefixes[own]));
 	if (!op_find(name))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "this command does not apply to /%s; %s",
 		    tally_space_name(space),
-		    space == TALLY_SPACE_BLOBS ? "use a key, or replace the "
-						 "whole blob with `tally set`"
-					       : "name an entry of /blobs");
+		    space == TALLY_SPACE_BLOBS
+			? "use a key, or replace the whole blob with `tally set`"
+			: "name an entry of /blobs");
 	call_become(call, op_find(name));
 	return 0;
 }
@@ -460,8 +459,8 @@ static int call_take_name(struct call *call, const struct op_arg *arg,
 		return err;
 	if (call->space && space && call->space != space)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "the names are in /%s and /%s, but must be in one "
-		    "namespace; use `tally cp` to copy between them",
+		    "the names are in /%s and /%s, but must be in one namespace; "
+		    "use `tally cp` to copy between them",
 		    tally_space_name(call->space), tally_space_name(space));
 	if (word.len && !path.len && arg->type == ARG_PATH &&
 	    !(arg->flags & ARG_ROOT_OK))
@@ -470,8 +469,7 @@ static int call_take_name(struct call *call, const struct op_arg *arg,
 	if (flags & OP_ALL_SPACES && !(flags & OP_SPACE) &&
 	    call_singles_out_space(word, space, path))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "this command applies to keys and blobs alike; write "
-		    "`%s%.*s` for both",
+		    "this command applies to keys and blobs alike; write `%s%.*s` for both",
 		    path.len ? tally_name_prefix(TALLY_SPACE_KEYS, path) : "/",
 		    QUOTED(path));
 	/* These operations refuse an empty path, as from an unset variable. */
@@ -583,8 +581,7 @@ int call_parse_option(struct call *call, const struct tally_bytes *words,
 
 	if (!arg)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "unknown option %.*s; if it is an operand, put -- before "
-		    "it",
+		    "unknown option %.*s; if it is an operand, put -- before it",
 		    QUOTED(name));
 	if (name.len < word.len)
 		word =
@@ -801,8 +798,8 @@ static bool call_has_user_syntax(const struct call *call)
 	return call->document.p != NULL;
 }
 
-/* Point request at the encoded call. raw is the value that is its body, if any.
- */
+/* Point request at the encoded call. raw is the value that is its body,
+ * if any. */
 static void call_fill_request(struct call *call, const struct call_value *raw,
     struct tally_request *request)
 {

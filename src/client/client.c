@@ -201,8 +201,7 @@ static int client_put_head(struct client_run *r)
 		err = client_put_header(b, "X-Tally-Caller", call->caller);
 	if (err)
 		return tally_fail(&r->a->error, err,
-		    "invalid request: bad method or target, or a control "
-		    "character in a header");
+		    "invalid request: bad method or target, or a control character in a header");
 	/* On the socket, the kernel tells the daemon who we are. */
 	if (r->key && !r->source->path && !call->caller)
 		tally_buf_printf(b, "X-Tally-Owner: %u:%u\r\n",

@@ -249,8 +249,8 @@ struct tally_follow {
 			  watch may repeat its last transaction. */
 	/* line is valid only during the call. Return nonzero to stop. */
 	int (*on_line)(const struct tally_line *line, void *arg);
-	/* Optional. Called once when nodes have refused to resume for seconds.
-	 */
+	/* Optional. Called once when nodes have refused to resume
+	 * for seconds. */
 	void (*on_outage)(const char *reason, void *arg);
 	bool (*interrupted)(void *arg); /* as in struct tally_request */
 	void *arg;

@@ -84,8 +84,8 @@ void tally_fork_unblock(void)
 }
 
 /* Whether a signal handler forks within a critical section of its thread, which
- * cannot wait for itself. As POSIX says, that child must not use the library.
- */
+ * cannot wait for itself. As POSIX says, that child must not use
+ * the library. */
 static bool is_nested(void)
 {
 	return depth > 1;

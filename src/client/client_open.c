@@ -65,9 +65,8 @@ static int open_key(const char *file, char **out, struct tally_errmsg *msg)
 
 	if (fd < 0 && tally_has_secret(file))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "an API key was given in place of a file name; store the "
-		    "key in a file, and name that file in the option or in "
-		    "TALLY_KEY");
+		    "an API key was given in place of a file name; "
+		    "store the key in a file, and name that file in the option or in TALLY_KEY");
 	if (fd < 0)
 		return tally_fail(msg, tally_err_from_errno(errno),
 		    "cannot open key file %s: %s", tally_redact_file_name(file),

@@ -133,8 +133,7 @@ static int on_headers_complete(llhttp_t *http)
 	/* The caller would take the start of the file for its range. */
 	if (ps->wants_range && http->status_code == 200) {
 		ps->err = tally_fail(&ps->a->error, TALLY_EIO,
-		    "a proxy has removed the header Range; turn off its cache "
-		    "for this site");
+		    "a proxy has removed the header Range; turn off its cache for this site");
 		return -1;
 	}
 	if (ps->on_head)
@@ -218,8 +217,7 @@ void tally_parse_describe_foreign(
 
 	if (!ps->http.status_code) {
 		(void)tally_fail(msg, TALLY_ECONN,
-		    "%s: the response is not from tallyd, and is not HTTP; "
-		    "check the address",
+		    "%s: the response is not from tallyd, and is not HTTP; check the address",
 		    source);
 		return;
 	}
@@ -227,8 +225,7 @@ void tally_parse_describe_foreign(
 	for (size_t i = 0; ps->server[i] >= ' ' && ps->server[i] <= '~'; i++)
 		server[i] = ps->server[i];
 	(void)tally_fail(msg, TALLY_ECONN,
-	    "%s: HTTP status %d from %s, not from tallyd; check the address, "
-	    "the node and any proxy",
+	    "%s: HTTP status %d from %s, not from tallyd; check the address, the node and any proxy",
 	    source, ps->http.status_code, *server ? server : "another server");
 }
 

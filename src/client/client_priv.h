@@ -33,8 +33,8 @@ enum {
 	CLIENT_VALUE_MAX = 48,     /* size of a response header's value */
 	CLIENT_ADDRESSES_MAX = 16, /* of one host name */
 	CLIENT_RESOLVE_MS = 30000, /* for the first lookup of a name */
-	/* With a single source: the timeout of connecting and of a handshake.
-	 */
+	/* With a single source: the timeout of connecting and
+	 * of a handshake. */
 	CLIENT_CONNECT_MAX_MS = 3000,
 	CLIENT_HANDSHAKE_MS =
 	    30000,              /* with several, which are probed meanwhile */
@@ -266,8 +266,8 @@ int tally_lookup_first(
 
 enum { CLIENT_USER_MAX = 64 }; /* bytes, with the NUL */
 /* Get the name of a user of this host, or "" if it is unknown or unfit for
- * X-Tally-User. Waits only during the first second of the user's first lookup.
- */
+ * X-Tally-User. Waits only during the first second of the user's
+ * first lookup. */
 void tally_lookup_user(uint32_t uid, char out[CLIENT_USER_MAX]);
 
 /* Get the addresses of a TCP source. Return 0, TALLY_ECONN if it has none,

@@ -207,8 +207,8 @@ static int probe_send(struct probe_run *r, bool uses_tls)
 	int err = tally_conn_open_beside(r->conn, probe_next_step(r), &c);
 
 	r->is_unreached = !c && tally_clock_mono_ns() >= r->wait.deadline_ns;
-	/* The response needs a round trip too, and the queues may be growing.
-	 */
+	/* The response needs a round trip too,
+	 * and the queues may be growing. */
 	if (c)
 		r->timeout_ns += 2 * (tally_clock_mono_ns() - began_ns);
 	tally_parse_begin(&ps, &response, NULL, NULL);

@@ -128,8 +128,8 @@ static int source_parse_host(
 static int source_fail_secret(struct tally_errmsg *msg)
 {
 	return tally_fail(msg, TALLY_EINVAL,
-	    "an address cannot contain a user, a password, a query or an API "
-	    "key; store the key in a file, and name that file");
+	    "an address cannot contain a user, a password, a query or an API key; "
+	    "store the key in a file, and name that file");
 }
 
 /* Parse one list entry. A bare HOST:PORT inherits the scheme of the preceding
@@ -258,8 +258,7 @@ static int source_fail(
 {
 	if (sys == ENOENT && strstr(s->text, CLIENT_SOCKET))
 		return tally_fail(msg, TALLY_ECONN,
-		    "cannot connect to %s: %s (to set up a host that runs no "
-		    "node, use tallyfs-setup)",
+		    "cannot connect to %s: %s (to set up a host that runs no node, use tallyfs-setup)",
 		    s->text, strerror(sys));
 	/* The default is not that of the scheme, and may come as a surprise. */
 	if (s->port && !strstr(s->text, s->port))

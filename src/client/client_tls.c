@@ -26,8 +26,8 @@ static const char *tls_reason(void)
 		return strerror(ERR_GET_REASON(first));
 	if (ERR_GET_LIB(first) == ERR_LIB_SSL &&
 	    ERR_GET_REASON(first) == SSL_R_WRONG_VERSION_NUMBER)
-		return "wrong version number; this port does not speak TLS, so "
-		       "check the URL and the node's tls.cert";
+		return "wrong version number; "
+		       "this port does not speak TLS, so check the URL and the node's tls.cert";
 	return why ? why : "unknown TLS error";
 }
 

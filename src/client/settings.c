@@ -104,8 +104,7 @@ static int file_read(
 		return tally_fail_errno(msg, "read", f->path);
 	if (strcmp(f->path, HOST_FILE) != 0 && !has_trusted_owner(&st))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "%s belongs to another user; change its owner, or remove "
-		    "it",
+		    "%s belongs to another user; change its owner, or remove it",
 		    f->path);
 	f->text = tally_alloc(FILE_MAX + 1);
 	len = fread(f->text, 1, FILE_MAX + 1, stream);
@@ -146,13 +145,12 @@ static int parse_value(char *p, const char **out, struct tally_errmsg *msg)
 	}
 	if (*rest && *rest != '#')
 		return tally_fail(msg, TALLY_EINVAL,
-		    "unexpected text after the value; write a list without "
-		    "spaces, and quote a path that has any");
+		    "unexpected text after the value; "
+		    "write a list without spaces, and quote a path that has any");
 	*end = '\0';
 	if (first != '\'' && strpbrk(value, "$`\\"))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "variables, commands and escapes are not expanded; write "
-		    "the value in full");
+		    "variables, commands and escapes are not expanded; write the value in full");
 	*out = *value ? value : NULL;
 	return 0;
 }
@@ -219,8 +217,7 @@ static int parse_line(struct conf_file *f, char *line, struct tally_errmsg *msg)
 		return err;
 	}
 	return tally_fail(msg, TALLY_EINVAL,
-	    "unknown variable; expected TALLY_URL, TALLY_SOCKET, TALLY_KEY, "
-	    "TALLY_CA or TALLY_TENANT");
+	    "unknown variable; expected TALLY_URL, TALLY_SOCKET, TALLY_KEY, TALLY_CA or TALLY_TENANT");
 }
 
 static int file_parse(struct conf_file *f, struct tally_errmsg *msg)
@@ -238,8 +235,7 @@ static int file_parse(struct conf_file *f, struct tally_errmsg *msg)
 		return 0;
 	if (f->values[VAR_KEY] || f->values[VAR_CA] || f->values[VAR_TENANT])
 		return tally_fail(msg, TALLY_EINVAL,
-		    "%s needs TALLY_URL or TALLY_SOCKET, because its settings "
-		    "apply only to its own addresses",
+		    "%s needs TALLY_URL or TALLY_SOCKET, because its settings apply only to its own addresses",
 		    f->path);
 	return 0;
 }
@@ -329,10 +325,10 @@ static int check_key(const struct conf_file *f, struct tally_errmsg *msg)
 	if (faccessat(AT_FDCWD, key, R_OK, AT_EACCESS) == 0 || errno != EACCES)
 		return 0;
 	return tally_fail(msg, TALLY_EACCES,
-	    "this user may not read %s, the API key in %s; use sudo, or the "
-	    "files in the mount's ctl/ directory, or get your own key from an "
-	    "administrator (`tally key create NAME --owner USER`) and name its "
-	    "file in TALLY_KEY; see tally-client.conf(5)",
+	    "this user may not read %s, the API key in %s; "
+	    "use sudo, or the files in the mount's ctl/ directory, "
+	    "or get your own key from an administrator (`tally key create NAME --owner USER`) and name its file in TALLY_KEY; "
+	    "see tally-client.conf(5)",
 	    key, f->path);
 }
 
@@ -345,8 +341,8 @@ static int take_from_file(struct tally_settings *s, const struct conf_file *f,
 	/* Going on without them could write to another tenant. */
 	if (overlap == OVERLAP_SOME && (takes_key || takes_tenant))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "only some of the addresses are in %s, so its %s does not "
-		    "apply; add the others there, or give your own",
+		    "only some of the addresses are in %s, so its %s does not apply; "
+		    "add the others there, or give your own",
 		    f->path, takes_key ? "API key" : "tenant");
 	if (overlap != OVERLAP_ALL)
 		return 0;
@@ -358,8 +354,7 @@ static int take_from_file(struct tally_settings *s, const struct conf_file *f,
 	/* A script has failed to name its key, which may have fewer rights. */
 	if (secure_getenv("TALLY_KEY"))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "TALLY_KEY is empty; name a key file, or unset it to use "
-		    "the API key in %s",
+		    "TALLY_KEY is empty; name a key file, or unset it to use the API key in %s",
 		    f->path);
 	s->key_file = tally_strdup(f->values[VAR_KEY]);
 	return check_key(f, msg);

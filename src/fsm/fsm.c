@@ -339,8 +339,8 @@ static bool fsm_ttl_is_too_short(const struct fsm_ctx *c, const struct cmd *op)
 	return false;
 }
 
-/* Report whether a retry must succeed once the cause of a refusal has passed.
- */
+/* Report whether a retry must succeed once the cause of a refusal
+ * has passed. */
 static bool fsm_is_transient(const struct cmd *op, int refusal)
 {
 	return refusal == TALLY_EBUSY || refusal == TALLY_ECLOCK ||

@@ -27,8 +27,8 @@ enum {
 	FSM_IDEM_BYTES_MIN = 8 << 20,
 	FSM_IDEM_BYTES_MAX = 256 << 20,
 	FSM_IDEM_AGE_MAX_S = 24 * 3600,
-	/* No TTL is refused while the time is uncertain by at most this much.
-	 */
+	/* No TTL is refused while the time is uncertain by at most
+	 * this much. */
 	FSM_MARGIN_HARMLESS_MS = 5000,
 	FSM_CACHE_AGE_MAX_S = 30 * 24 * 3600, /* if no TTL is given */
 	FSM_CACHE_EMPTIED_MS = 60000,         /* see fsm_expire_emptied */

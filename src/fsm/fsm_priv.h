@@ -277,8 +277,8 @@ int fsm_history_chunk_used(
  * may be NULL. */
 int fsm_history_list_chunks(
     const struct entry *was, const struct entry *is, struct tally_buf *out);
-/* Estimate the bytes that retaining such items will cost the selected tenant.
- */
+/* Estimate the bytes that retaining such items will cost
+ * the selected tenant. */
 int fsm_history_chunks_cost(
     struct fsm_ctx *c, struct tally_bytes items, uint64_t *out);
 /* Add (sign 1) or remove (sign -1) that tenant's references to them. */
@@ -362,8 +362,8 @@ fsm_op_fn fsm_op;
 
 /* Delete the parts of one apply or restore, if any has expired. */
 int fsm_tree_expire(struct store_txn *t, int64_t now_ms);
-/* Likewise for an apply of c->tenant. Returns TALLY_ENOTFOUND if it has none.
- */
+/* Likewise for an apply of c->tenant. Returns TALLY_ENOTFOUND if it
+ * has none. */
 int fsm_tree_purge(struct fsm_ctx *c);
 
 /* Delete a topic with all its events. */

@@ -284,8 +284,7 @@ static int turn_lose(
 	r->lost = t->version;
 	if (r->losses >= ROLLOUT_LOSSES_MAX)
 		halt(w, t->version, report->host,
-		    "several mirrors in a row stopped responding during "
-		    "their turns");
+		    "several mirrors in a row stopped responding during their turns");
 	report->stale_ms = w->now_ms;
 	err = report_save(w, report);
 	return err ? err : turn_end(w, t);

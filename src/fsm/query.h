@@ -58,8 +58,8 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct tally_attr *out) TALLY_MUST_CHECK;
 /* Replace *path, which is relative to the entry with inode number "at", by the
  * full path, built in buf. buf may be where *path is. Does nothing if at is 0.
- * Returns TALLY_ESTALE if the scope has no such inode, or TALLY_ENAMETOOLONG.
- */
+ * Returns TALLY_ESTALE if the scope has no such inode,
+ * or TALLY_ENAMETOOLONG. */
 int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
     uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *path) TALLY_MUST_CHECK;
 /* Get the names of an inode for entry_names_take; *out is empty if it does not
@@ -215,8 +215,8 @@ int query_rollout_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
 
-/* Get the rows of the table of heads (wire/record/head.h), which may be empty.
- */
+/* Get the rows of the table of heads (wire/record/head.h),
+ * which may be empty. */
 int query_heads(struct store_txn *t, struct tally_bytes *out) TALLY_MUST_CHECK;
 
 #endif

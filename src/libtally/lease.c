@@ -194,8 +194,7 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 
 	if (ttl_s < 1 || ttl_s > LEASE_TTL_MAX_S || flags & ~TALLY_LEASE_WAIT)
 		return tally_fail(libtally_msg(), TALLY_EINVAL,
-		    "a lease lasts 1 to %d seconds, and its only flag is "
-		    "TALLY_LEASE_WAIT",
+		    "a lease lasts 1 to %d seconds, and its only flag is TALLY_LEASE_WAIT",
 		    LEASE_TTL_MAX_S);
 	l = tally_new(struct tally_lease);
 	l->client = client;

@@ -61,8 +61,8 @@ struct tally_call *tally_call_new(
 	if (!is_token(method))
 		call->defect = "the method is not a single word";
 	if (*path != '/' || !is_token(path))
-		call->defect = "the path must start with / and be "
-			       "percent-encoded";
+		call->defect =
+		    "the path must start with / and be percent-encoded";
 	return call;
 }
 

@@ -90,8 +90,7 @@ static int add_link(const struct mirror *m, const struct layout_candidate *c,
 	if (!m->opts.prepare)
 		return 0;
 	return tally_fail(msg, TALLY_EPRECOND,
-	    "--prepare created \"%s\", which is a symbolic link in the store; "
-	    "delete that key",
+	    "--prepare created \"%s\", which is a symbolic link in the store; delete that key",
 	    e->path);
 }
 
@@ -167,8 +166,7 @@ static int check_prepared(
 		    strncmp(path, top->path, len) != 0 ||
 		    (path[len] && path[len] != '/'))
 			return tally_fail(msg, TALLY_EPRECOND,
-			    "--prepare left \"%s\", which is a special file or "
-			    "is outside $TALLY_STAGED",
+			    "--prepare left \"%s\", which is a special file or is outside $TALLY_STAGED",
 			    path);
 	}
 	return 0;
@@ -262,10 +260,10 @@ static void warn_if_narrowed(struct mirror *m, const struct layout_candidate *c)
 	if (!t->is_created && !tree_find(&c->plan.changes, top->path))
 		return;
 	(void)tally_fail(&msg, TALLY_EPERM,
-	    "warning: the mode of %s is narrowed from %o to %o, because it is "
-	    "below a private directory in the store; to admit a user, name it "
-	    "with --owner; for a group, also run `tally chmod 750` on that "
-	    "directory",
+	    "warning: the mode of %s is narrowed from %o to %o, "
+	    "because it is below a private directory in the store; "
+	    "to admit a user, name it with --owner; "
+	    "for a group, also run `tally chmod 750` on that directory",
 	    t->path.s, m->fetch.narrowed_from, top->mode);
 	m->opts.on_event(TALLY_EPERM, 0, msg.text, m->opts.arg);
 }
@@ -290,9 +288,8 @@ static void warn_if_acl_ignored(struct mirror *m, const struct tree *changes)
 		if (!is_ignored)
 			continue;
 		(void)tally_fail(&msg, TALLY_EPERM,
-		    "warning: %s/%s does not inherit the default ACL of its "
-		    "directory; admit a service with --owner, and remove that "
-		    "ACL with `setfacl -k`",
+		    "warning: %s/%s does not inherit the default ACL of its directory; "
+		    "admit a service with --owner, and remove that ACL with `setfacl -k`",
 		    parent, e->path);
 		m->opts.on_event(TALLY_EPERM, 0, msg.text, m->opts.arg);
 		return;
@@ -357,13 +354,11 @@ int candidate_check(
 	why = *msg;
 	if (!strstr(m->opts.check, "TALLY_STAGED"))
 		return tally_fail(msg, err,
-		    "--check would test the old files (%s); allow this user "
-		    "mount namespaces, or make it test the copy in "
-		    "$TALLY_STAGED",
+		    "--check would test the old files (%s); "
+		    "allow this user mount namespaces, or make it test the copy in $TALLY_STAGED",
 		    why.text);
 	(void)tally_fail(msg, err,
-	    "warning: --check sees the new files only in $TALLY_STAGED, and "
-	    "the old ones in %s (%s)",
+	    "warning: --check sees the new files only in $TALLY_STAGED, and the old ones in %s (%s)",
 	    target, why.text);
 	m->opts.on_event(err, 0, msg->text, m->opts.arg);
 	return check_copy(m, c, msg);

@@ -92,11 +92,12 @@ static int take_header(struct reader *r, const struct dump_record *record)
 	if (tally_bytes_eq(
 		tally_buf_bytes(&l->origin), tally_buf_bytes(&f->origin)))
 		return 0;
-	/* The remedy comes first, because a report has only the start of this.
-	 */
+	/* The remedy comes first, because a report has only the start
+	 * of this. */
 	return tally_fail(r->msg, TALLY_EPRECOND,
-	    "this is another cluster or tenant; if that is intended, start the "
-	    "mirror once with --force: the directory mirrors %.*s, not %.*s",
+	    "this is another cluster or tenant; "
+	    "if that is intended, start the mirror once with --force: "
+	    "the directory mirrors %.*s, not %.*s",
 	    (int)l->origin.len, (const char *)l->origin.p,
 	    (int)record->origin.len, (const char *)record->origin.p);
 }

@@ -35,8 +35,8 @@ struct fetch {
 	struct tree tree; /* as it is to be installed */
 	size_t skipped;   /* special files */
 	/* The top entry's mode in the store, if a private directory above it
-	 * has narrowed that; otherwise 0. The version does not depend on this.
-	 */
+	 * has narrowed that; otherwise 0. The version does not depend
+	 * on this. */
 	uint32_t narrowed_from;
 	bool has_staging;
 };

@@ -278,8 +278,7 @@ static int check_ownership(
 	if (fstat(dir->fd, &st) || st.st_uid != geteuid() ||
 	    st.st_mode & (S_IWGRP | S_IWOTH))
 		return tally_fail(msg, TALLY_EPERM,
-		    "%s must belong to this user, and not be writable by "
-		    "others",
+		    "%s must belong to this user, and not be writable by others",
 		    dir->path);
 	return 0;
 }
@@ -353,8 +352,7 @@ static int check_target(struct layout *l, struct tally_errmsg *msg)
 					  TALLY_FILE_SOLE_WRITER, msg);
 	else if (!err && !tally_bytes_eq(tally_buf_bytes(&path), own))
 		err = tally_fail(msg, TALLY_ENOTEMPTY,
-		    "%s has the state of the mirror in %.*s; give each mirror "
-		    "its own --state-dir",
+		    "%s has the state of the mirror in %.*s; give each mirror its own --state-dir",
 		    l->dir.path, (int)path.len, (const char *)path.p);
 	tally_buf_fini(&path);
 	return err;
@@ -516,8 +514,8 @@ int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 
 /* --- Copies */
 
-/* A copy's list of names begins with the copy's name, and is retained with it.
- */
+/* A copy's list of names begins with the copy's name,
+ * and is retained with it. */
 static bool is_obsolete(
     const struct layout *l, const char *name, const struct layout_copy *spared)
 {
@@ -717,8 +715,7 @@ static int save_edit(struct layout *l, const struct layout_copy *tried,
 		/* A partial copy may have filled the disk. */
 		(void)tally_file_unlink(&l->dir, name, NULL);
 		tally_fail_prefix(msg,
-		    "move %s elsewhere, because it was edited and cannot be "
-		    "saved",
+		    "move %s elsewhere, because it was edited and cannot be saved",
 		    original);
 	} else {
 		l->on_saved(

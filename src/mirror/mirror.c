@@ -249,8 +249,7 @@ enum rollout_verdict mirror_report(
 		err = tally_do(m->opts.client, &request, &response);
 	if (err == TALLY_ENOLOCK)
 		(void)tally_fail(msg, err,
-		    "this API key or tenant has too many mirrors; see `tally "
-		    "rollout forget`");
+		    "this API key or tenant has too many mirrors; see `tally rollout forget`");
 	if (err)
 		tally_fail_prefix(msg, "cannot report");
 	mirror_set_problem(m, PROBLEM_REPORT, err, msg->text);
@@ -322,8 +321,8 @@ static int take_version(struct mirror *m, struct tally_errmsg *msg)
 	    f->revision < l->state.revision)
 		return tally_fail(msg, TALLY_EPRECOND,
 		    "the cluster has gone back from revision %" PRIu64
-		    " to %" PRIu64 "; to accept its files, run `tally rollout "
-		    "resume`",
+		    " to %" PRIu64
+		    "; to accept its files, run `tally rollout resume`",
 		    l->state.revision, f->revision);
 	/* A failed check has disturbed nothing, so it may be repeated. */
 	if (m->rejected && (m->rejected != f->version || !l->state.rejected))
@@ -430,16 +429,15 @@ static void fall_back(struct mirror *m)
 		err = tally_fail(
 		    &msg, TALLY_ERANGE, "the history has other files");
 	if (err || (err = fetch_build(&m->fetch, &m->candidate, &msg))) {
-		tally_fail_prefix(&msg, "the prefix's version is halted, and "
-					"the last good one cannot be read");
+		tally_fail_prefix(&msg,
+		    "the prefix's version is halted, and the last good one cannot be read");
 		mirror_retry(m, err, msg.text);
 		if (err == TALLY_ERANGE) /* this is unlikely to change */
 			m->sync_ms = tally_clock_mono_ms() + RETRY_MAX_MS;
 		return;
 	}
 	m->opts.on_event(TALLY_EPRECOND, 0,
-	    "warning: the prefix's version is halted, so this host takes the "
-	    "last good one",
+	    "warning: the prefix's version is halted, so this host takes the last good one",
 	    m->opts.arg);
 	trial_run(m);
 	/* Wait for the halted version, as other hosts do. */
@@ -644,8 +642,7 @@ static int start(struct mirror *m, struct tally_errmsg *msg)
 	if (m->opts.is_forced || l->state.commands != trial_commands(&m->opts))
 		l->state.rejected = 0;
 	trial_reject(m, l->state.rejected, true,
-	    "it has failed here before; to try it again, run `tally rollout "
-	    "resume`");
+	    "it has failed here before; to try it again, run `tally rollout resume`");
 	if (*l->current.name && !layout_is_switching(l))
 		(void)notify_send("READY=1");
 	return 0;

@@ -62,8 +62,8 @@ struct mirror {
 
 /* Report whether a signal has asked the mirror to stop. arg is unused. */
 bool mirror_is_stopping(void *arg);
-/* Record and announce a problem, or with err 0 its end. text may then be NULL.
- */
+/* Record and announce a problem, or with err 0 its end.
+ * text may then be NULL. */
 void mirror_set_problem(
     struct mirror *m, enum mirror_problem_id id, int err, const char *text);
 void mirror_announce(struct mirror *m, const char *text);

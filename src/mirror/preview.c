@@ -6,8 +6,8 @@
  * leaves the rest of its directory as it is.
  *
  * An ordinary user needs a user namespace for this (Linux 5.11), in which other
- * users' files appear to belong to the overflow user; see user_namespaces(7).
- */
+ * users' files appear to belong to the overflow user;
+ * see user_namespaces(7). */
 #include <config.h>
 
 #include "mirror/preview.h"
@@ -214,8 +214,8 @@ static int cover(const char *path, const struct tally_dir *scratch,
 	return err;
 }
 
-/* Replace path with the nearest of its ancestors that exists, if it is absent.
- */
+/* Replace path with the nearest of its ancestors that exists,
+ * if it is absent. */
 static int find_existing(
     struct tally_path *path, struct stat *out, struct tally_errmsg *msg)
 {

@@ -82,8 +82,7 @@ int target_open_resolved(
 	err = read_name(*out_fd, path, &actual, msg);
 	if (!err && strcmp(path, actual.s) != 0)
 		err = tally_fail(msg, TALLY_EPERM,
-		    "%s now leads to %s; if that is intended, restart the "
-		    "mirror",
+		    "%s now leads to %s; if that is intended, restart the mirror",
 		    path, actual.s);
 	if (err) {
 		(void)close(*out_fd);
@@ -147,10 +146,9 @@ int target_init(struct target *t, const char *path, struct tally_errmsg *msg)
 	t->leaf = strrchr(t->path.s, '/') + 1;
 	if (!*t->leaf)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "cannot mirror to the root directory; use one mirror for "
-		    "each directory");
-	/* The root directory has an empty path, so that names can be appended.
-	 */
+		    "cannot mirror to the root directory; use one mirror for each directory");
+	/* The root directory has an empty path,
+	 * so that names can be appended. */
 	memcpy(t->parent.path, t->path.s, (size_t)(t->leaf - 1 - t->path.s));
 	return target_open(t, msg);
 }
@@ -270,10 +268,8 @@ static int check_no_acl(
 		err = tally_fail_errno(msg, "read the ACL of", path);
 	else if (has_acl)
 		err = tally_fail(msg, TALLY_EEXIST,
-		    "%s/%s has an ACL, which a mirror cannot retain; run "
-		    "`setfacl -b` on it (-Rb for a tree), add none in "
-		    "--reload, "
-		    "and admit a service with --owner",
+		    "%s/%s has an ACL, which a mirror cannot retain; "
+		    "run `setfacl -b` on it (-Rb for a tree), add none in --reload, and admit a service with --owner",
 		    dir->path, path);
 	free(full);
 	return err;
@@ -311,14 +307,13 @@ static int take_found_owner(const struct target *t, struct tree_entry *e,
 	/* Even a public file would pass this owner on to a later secret. */
 	if (may_be_planted)
 		return tally_fail(msg, TALLY_EPERM,
-		    "%s/%s belongs to user %u in a "
-		    "directory that several users can write; choose its owner "
-		    "with --owner",
+		    "%s/%s belongs to user %u in a directory that several users can write; "
+		    "choose its owner with --owner",
 		    t->parent.path, e->path, found->uid);
 	if (!can_give_to(found->uid, found->gid))
 		return tally_fail(msg, TALLY_EPERM,
-		    "only root can retain the owner %u:%u of %s/%s; run the "
-		    "mirror as root, or move the file elsewhere",
+		    "only root can retain the owner %u:%u of %s/%s; "
+		    "run the mirror as root, or move the file elsewhere",
 		    found->uid, found->gid, t->parent.path, e->path);
 	e->uid = found->uid;
 	e->gid = found->gid;
@@ -500,8 +495,7 @@ static void check_contents(struct planner *p, const char *path)
 
 		if (!tree_find(p->owned, name))
 			refuse(p, name,
-			    "was not installed by this mirror, and its "
-			    "directory is to become a file; move it elsewhere");
+			    "was not installed by this mirror, and its directory is to become a file; move it elsewhere");
 		free(name);
 	}
 	tree_fini(&inside);
@@ -518,8 +512,7 @@ static void plan_replacement(struct planner *p, const struct tree_entry *wanted,
 
 	if (other) {
 		char *why = tally_format(
-		    "belongs to another mirror; to retire that one, stop it "
-		    "and remove %s",
+		    "belongs to another mirror; to retire that one, stop it and remove %s",
 		    other);
 
 		refuse(p, found->path, why);
@@ -532,8 +525,7 @@ static void plan_replacement(struct planner *p, const struct tree_entry *wanted,
 		refuse(p, found->path, "is a special file; move it elsewhere");
 	if (!is_ours && !is_same && !p->may_adopt)
 		refuse(p, found->path,
-		    "was not installed by this mirror, and differs; to save "
-		    "and replace it, add --adopt");
+		    "was not installed by this mirror, and differs; to save and replace it, add --adopt");
 	if (!is_same)
 		add_change(p, wanted, is_ours ? TREE_CHANGE : TREE_ADOPT);
 	else if (!is_ours)
@@ -554,9 +546,9 @@ static void plan_wanted(struct planner *p, const struct tree_entry *wanted)
 	free(full);
 	if (is_top && found && is_dir != (found->kind == TALLY_KIND_DIR))
 		refuse(p, wanted->path,
-		    is_dir ? "is not a directory, but the prefix is one"
-			   : "is a directory; a single key needs the name of "
-			     "a file");
+		    is_dir
+			? "is not a directory, but the prefix is one"
+			: "is a directory; a single key needs the name of a file");
 	if (!found)
 		add_change(p, wanted, TREE_ADD);
 	else if (!is_dir || found->kind != TALLY_KIND_DIR)
@@ -615,9 +607,9 @@ static void check_readers(
 	else
 		remedy = "run `chmod 700` on the local one";
 	why = tally_format(
-	    "would expose \"%s\", which is below a private directory in the "
-	    "store; %s, or open the one in the store (and its source) with "
-	    "`tally chmod`: 750 for a group, or 755 if nothing is secret",
+	    "would expose \"%s\", which is below a private directory in the store; "
+	    "%s, or open the one in the store (and its source) with `tally chmod`: "
+	    "750 for a group, or 755 if nothing is secret",
 	    e->path + strlen(protector->path) + 1, remedy);
 	refuse(p, protector->path, why);
 	free(why);
@@ -985,8 +977,8 @@ static bool needs_rename(const struct step *s)
 {
 	if (!s->wanted || is_dir(s->wanted))
 		return false;
-	/* A restoration leaves alone what the interrupted update did not reach.
-	 */
+	/* A restoration leaves alone what the interrupted update did
+	 * not reach. */
 	if (s->is_restoring && s->found)
 		return !tree_is_same(s->wanted, s->found);
 	return true;

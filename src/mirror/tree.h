@@ -66,8 +66,8 @@ void tree_add_parents(struct tree *t);
 uint32_t tree_portable_mode(uint32_t mode);
 /* Give e this owner, and reduce its mode to what this process may install. */
 void tree_localize(struct tree_entry *e, uint32_t uid, uint32_t gid);
-/* Return the users that can search a directory, or read a file, of this mode.
- */
+/* Return the users that can search a directory, or read a file,
+ * of this mode. */
 enum tree_readers tree_readers(enum tally_kind kind, uint32_t mode);
 /* Return the entry of the directory that contains path, or NULL. */
 const struct tree_entry *tree_parent(const struct tree *t, const char *path);
@@ -88,8 +88,8 @@ int tree_examine(const struct tally_dir *dir, const struct tree *paths,
     struct tree *t, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Open the parent of path with O_PATH, and point *out_name at the last
- * component. Returns -1 with errno, which is ENOTDIR if a link is in the way.
- */
+ * component. Returns -1 with errno, which is ENOTDIR if a link is
+ * in the way. */
 int tree_open_parent(
     const struct tally_dir *dir, const char *path, const char **out_name);
 /* Open the directory path for readdir, following no link. Returns NULL with

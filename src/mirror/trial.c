@@ -237,10 +237,10 @@ static void announce_change(struct mirror *m, const struct layout_candidate *c,
 	}
 	if (e->change == TREE_ADOPT && !old->target && !new->target &&
 	    ((old->mode ^ new->mode) & 066))
-		m->opts.on_event(tally_fail(&msg, TALLY_EPERM,
-				     "warning: %s had mode %o, and now has the "
-				     "key's mode %o; see `tally help chmod`",
-				     path, old->mode, new->mode),
+		m->opts.on_event(
+		    tally_fail(&msg, TALLY_EPERM,
+			"warning: %s had mode %o, and now has the key's mode %o; see `tally help chmod`",
+			path, old->mode, new->mode),
 		    0, msg.text, m->opts.arg);
 	free(path);
 }
@@ -266,9 +266,8 @@ static int install(struct mirror *m, struct layout_candidate *c, bool is_trial,
 	if (l->target.claim_errno && !has_warned)
 		m->opts.on_event(
 		    tally_fail(msg, TALLY_ENOTSUP,
-			"warning: cannot mark the files in %s with an extended "
-			"attribute (%s), so nothing prevents another mirror "
-			"from adopting them",
+			"warning: cannot mark the files in %s with an extended attribute (%s), "
+			"so nothing prevents another mirror from adopting them",
 			l->target.path.s, strerror(l->target.claim_errno)),
 		    0, msg->text, m->opts.arg);
 	m->opts.is_forced = false;
@@ -295,8 +294,8 @@ static void fail_trial(struct mirror *m, const char *why)
 		trial_reject(m, m->trying, true, why);
 	else if (m->opts.is_once)
 		mirror_set_problem(m, PROBLEM_SERVICE, TALLY_EPRECOND,
-		    "--reload fails with the old files too; they are restored, "
-		    "but the next run will install the version regardless");
+		    "--reload fails with the old files too; "
+		    "they are restored, but the next run will install the version regardless");
 	else
 		m->sync_ms = 0;
 }

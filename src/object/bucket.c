@@ -44,8 +44,8 @@ static int bucket_put(struct object_store *s, const char *name,
 
 	if (err == TALLY_ENOTSUP && exclusive)
 		tally_fail_prefix(msg,
-		    "the server does not support conditional writes "
-		    "(If-None-Match); upgrade it or use another location");
+		    "the server does not support conditional writes (If-None-Match); "
+		    "upgrade it or use another location");
 	return err;
 }
 
@@ -92,8 +92,8 @@ static int check_extent(struct object_store *s, const struct s3_request *r,
 	}
 	if (!err && offset + received != size)
 		err = tally_fail(msg, TALLY_EIO,
-		    "the S3 server's response for %s is truncated at byte "
-		    "%" PRIu64 " of %" PRIu64,
+		    "the S3 server's response for %s is truncated at byte %" PRIu64
+		    " of %" PRIu64,
 		    r->name, offset + received, size);
 	return err;
 }
@@ -146,8 +146,7 @@ struct page {
 static int faulty_listing(const struct page *p, const char *fault)
 {
 	return tally_fail(p->msg, TALLY_EIO,
-	    "the S3 server's listing of \"%s\" %s; check the server and the "
-	    "endpoint URL",
+	    "the S3 server's listing of \"%s\" %s; check the server and the endpoint URL",
 	    p->prefix, fault);
 }
 

@@ -440,11 +440,9 @@ int s3_from_instance(const char *where, const struct object_store_opts *opts,
 		err = TALLY_EPERM;
 	if (err)
 		tally_fail_prefix(msg,
-		    "no S3 credentials; set AWS_ACCESS_KEY_ID and "
-		    "AWS_SECRET_ACCESS_KEY, "
-		    "or AWS_SHARED_CREDENTIALS_FILE, or attach an instance "
-		    "role; "
-		    "instance metadata");
+		    "no S3 credentials; "
+		    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
+		    "or AWS_SHARED_CREDENTIALS_FILE, or attach an instance role; instance metadata");
 	tally_buf_fini(&c.response);
 	return err;
 }

@@ -73,8 +73,8 @@ int s3_credentials_fixed(struct s3_credentials *out, struct tally_errmsg *msg)
 
 /* --- the shared files */
 
-/* The contents of the credentials file and of the config file, in this order.
- */
+/* The contents of the credentials file and of the config file,
+ * in this order. */
 struct profile {
 	const char *name;
 	struct tally_buf files[2];
@@ -206,9 +206,8 @@ static int profile_keys(const struct profile *p, struct s3_credentials *out,
 
 	if (role || sso_role)
 		err = tally_fail(msg, TALLY_EPERM,
-		    "role_arn and single sign-on are not supported; use a "
-		    "credential_process such as `aws configure "
-		    "export-credentials`");
+		    "role_arn and single sign-on are not supported; "
+		    "use a credential_process such as `aws configure export-credentials`");
 	for (int i = 0; err == TALLY_ENOTFOUND && i < 2; i++) {
 		char *id = file_value(p, i, "aws_access_key_id");
 		char *secret = file_value(p, i, "aws_secret_access_key");
@@ -248,9 +247,8 @@ static int choose_source(const struct profile *p, s3_source_fn **out,
 		*out = s3_from_process;
 	} else if (strcmp(p->name, "default") && !profile_exists(p)) {
 		return tally_fail(msg, TALLY_EPERM,
-		    "no S3 credentials: AWS_PROFILE is \"%s\", but neither %s "
-		    "nor "
-		    "the config file has that profile",
+		    "no S3 credentials: "
+		    "AWS_PROFILE is \"%s\", but neither %s nor the config file has that profile",
 		    p->name, file);
 	} else if (token) {
 		*out = s3_from_web_identity;
@@ -352,9 +350,8 @@ int s3_credentials_find(const struct object_store_opts *opts, bool was_rejected,
 		err = choose_source(&p, &fetch, &where, msg);
 	if (fetch == s3_from_process && opts->refuses_process)
 		err = tally_fail(msg, TALLY_EPERM,
-		    "no S3 credentials: the node's credential_process is not "
-		    "run with your rights; if you trust it, export the AWS_* "
-		    "variables of tallyd.env yourself");
+		    "no S3 credentials: the node's credential_process is not run with your rights; "
+		    "if you trust it, export the AWS_* variables of tallyd.env yourself");
 	profile_fini(&p);
 	pthread_mutex_lock(&cache.lock);
 	if (!err && fetch)

@@ -279,8 +279,8 @@ static int rename_staged(const struct batch *b, size_t i,
 	if (err)
 		return err;
 	snprintf(from, sizeof(from), "%zu", i);
-	/* NFS lacks RENAME_NOREPLACE, and some other file systems lack links.
-	 */
+	/* NFS lacks RENAME_NOREPLACE, and some other file systems
+	 * lack links. */
 	if (renameat2(
 		dir, from, parent.fd, to, exclusive ? RENAME_NOREPLACE : 0) &&
 	    (errno != EINVAL || !exclusive ||

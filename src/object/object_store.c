@@ -144,10 +144,9 @@ int object_probe(
 			return err == TALLY_EEXIST ? 0 : err;
 	}
 	return tally_fail(msg, TALLY_ENOTSUP,
-	    "the server ignores conditional writes (If-None-Match), so nodes "
-	    "could "
-	    "overwrite each other's objects; upgrade it or use another "
-	    "location");
+	    "the server ignores conditional writes (If-None-Match), "
+	    "so nodes could overwrite each other's objects; "
+	    "upgrade it or use another location");
 }
 
 int object_stat(struct object_store *s, const char *name, uint64_t *out_size,

@@ -124,8 +124,8 @@ static int set_server(struct s3_client *c, const struct object_store_opts *opts,
     struct tally_errmsg *msg)
 {
 	const char *bundle = s3_setting(NULL, "AWS_CA_BUNDLE", NULL);
-	/* Keys in the environment may be for another server than the profile's.
-	 */
+	/* Keys in the environment may be for another server than
+	 * the profile's. */
 	const bool uses_profile = !c->has_fixed_keys || getenv("AWS_PROFILE");
 	char *region = uses_profile ? s3_profile_setting("region") : NULL;
 	char *endpoint =
@@ -610,13 +610,12 @@ static int attempt_if_allowed(struct s3_client *c, struct tally_errmsg *msg)
 	breaker_view(BREAKER_S3, &v);
 	if (v.state == BREAKER_TRIPPED)
 		return tally_fail(msg, TALLY_EAGAIN,
-		    "the circuit breaker is tripped; run `tally breaker reset "
-		    "s3` on this node");
+		    "the circuit breaker is tripped; run `tally breaker reset s3` on this node");
 	if (c->was_sent) /* msg has the server's error */
 		return TALLY_ECONN;
 	return tally_fail(msg, TALLY_ECONN,
-	    "the circuit breaker is open, because the server was unavailable "
-	    "for the last %" PRIu64 " requests",
+	    "the circuit breaker is open, because the server was unavailable for the last %" PRIu64
+	    " requests",
 	    v.consecutive_failures);
 }
 

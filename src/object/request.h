@@ -44,8 +44,8 @@ void s3_put_encoded(struct tally_buf *url, const char *text, bool is_path);
 bool s3_parse_size(const char *text, uint64_t *out);
 
 /* Send r and wait for the response. Returns the errors of object_store.h,
- * TALLY_EEXIST for status 412, TALLY_ERANGE for 416, or TALLY_ENOTSUP for 501.
- */
+ * TALLY_EEXIST for status 412, TALLY_ERANGE for 416,
+ * or TALLY_ENOTSUP for 501. */
 int s3_send(
     struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg);
 

@@ -24,8 +24,8 @@ enum {
 	RAFTDIR_CONF_MAX = 1 << 20,
 };
 
-/* The data of a snapshot is a descriptor of the store; see doc/dev/FORMAT.md.
- */
+/* The data of a snapshot is a descriptor of the store;
+ * see doc/dev/FORMAT.md. */
 enum {
 	RAFTDIR_DESC_LEN = 48,
 	RAFTDIR_DESC_MAGIC = 0x31445354, /* "TSD1" */

@@ -81,8 +81,7 @@ int bucket_attach(struct object_store *s, const char *cluster,
 	if (err ? repo_is_untrusted(err)
 		: !tally_bytes_eq(tally_buf_bytes(found), want))
 		err = tally_fail(msg, TALLY_EAUTH,
-		    "blobs.key_file differs from the setting with which %s was "
-		    "created",
+		    "blobs.key_file differs from the setting with which %s was created",
 		    name);
 	tally_buf_fini(&stored);
 	tally_buf_fini(&plain);
@@ -94,8 +93,8 @@ static int on_descriptor(const char *name, uint64_t size, void *arg)
 	if (size != crypt_sealed_size(strlen(DESCRIPTOR)))
 		return 0;
 	return tally_fail(arg, TALLY_EINVAL,
-	    "the blobs of cluster %s in this bucket are encrypted; give "
-	    "--blobs-encryption-key-file, or use another prefix",
+	    "the blobs of cluster %s in this bucket are encrypted; "
+	    "give --blobs-encryption-key-file, or use another prefix",
 	    name + strlen(DESCRIPTORS));
 }
 

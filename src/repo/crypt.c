@@ -103,9 +103,8 @@ int crypt_key_load(const char *key_file, const char *passphrase_file,
 	crypt_key_free(*out);
 	*out = NULL;
 	return tally_fail(msg, TALLY_EINVAL,
-	    "%s contains an API key, not an encryption key; clients give an "
-	    "API "
-	    "key with --api-key-file",
+	    "%s contains an API key, not an encryption key; "
+	    "clients give an API key with --api-key-file",
 	    path);
 }
 

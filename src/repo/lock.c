@@ -194,8 +194,8 @@ int repo_lock_renew(struct repo_lock *l, struct tally_errmsg *msg)
 		(void)!object_delete(l->repo->objects, l->old_name.s, NULL);
 	l->old_name = l->name;
 	err = create(l, msg);
-	if (err) { /* the next call must neither trust it nor delete the old one
-		    */
+	if (err) { /* the next call must neither trust it nor delete
+		    * the old one */
 		l->old_name = l->name;
 		l->name = old.name;
 		l->renewed_ms = old.renewed_ms;

@@ -273,21 +273,17 @@ int repo_select_keys(
 		return !r->opts.key || r->opts.allows_plaintext
 			   ? 0
 			   : tally_fail(msg, TALLY_EAUTH,
-				 "it is not encrypted, so the key cannot "
-				 "authenticate it; if you trust it, use "
-				 "--allow-plaintext or backup.allow_plaintext");
+				 "it is not encrypted, so the key cannot authenticate it; "
+				 "if you trust it, use --allow-plaintext or backup.allow_plaintext");
 	if (!r->opts.key)
 		return tally_fail(msg, TALLY_EAUTH,
-		    "it is encrypted, and its key file or passphrase is "
-		    "required");
+		    "it is encrypted, and its key file or passphrase is required");
 	for (size_t i = 0; !err && !has_keys_of(r, t); i++)
 		err = select_secret(r, i, t->cluster, msg);
 	return err == TALLY_ENOTFOUND
 		   ? tally_fail(msg, TALLY_EAUTH,
-			 "wrong key or passphrase: it was encrypted with "
-			 "another "
-			 "one; see --old-encryption-key-files and "
-			 "backup.old_key_files")
+			 "wrong key or passphrase: it was encrypted with another one; "
+			 "see --old-encryption-key-files and backup.old_key_files")
 		   : err;
 }
 

@@ -53,8 +53,8 @@ struct repo_opts {
 };
 
 /* One history of one cluster, under one key. A history is a *branch*: 0 at
- * first, and after a rollback the time in seconds at which the new one began.
- */
+ * first, and after a rollback the time in seconds at which the new
+ * one began. */
 struct timeline_id {
 	uint8_t cluster[STORE_CLUSTER_ID_LEN];
 	/* The ID of the key, or zeros, with the branch XORed into its second

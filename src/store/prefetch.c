@@ -203,8 +203,8 @@ static bool visit_page(struct batch *b, uint64_t number, unsigned depth)
 	bool continues = false;
 	uint8_t *page;
 
-	/* More than the batch and the paths to its ends: the tree has a cycle.
-	 */
+	/* More than the batch and the paths to its ends:
+	 * the tree has a cycle. */
 	if (++b->visited > b->wanted + 2 * DEPTH_MAX)
 		return false;
 	batch_flush(b);

@@ -14,8 +14,8 @@
  *   scattered pages remain separate requests, which the disk runs in parallel.
  *
  * Both only give advice. They trust nothing in the file, and stop at a defect
- * or read error, which the scan then meets and reports. Any thread; they block.
- */
+ * or read error, which the scan then meets and reports. Any thread;
+ * they block. */
 #ifndef TALLY_STORE_PREFETCH_H
 #define TALLY_STORE_PREFETCH_H
 

@@ -432,8 +432,8 @@ static int store_attach(struct store *s, struct tally_errmsg *msg)
 	err = err ? store_create(s) : store_env_open(s, s->dir, false, &s->env);
 	if (err == TALLY_ENOMEM)
 		return tally_fail(msg, err,
-		    "the store %s needs %" PRIu64 " MiB of address space; "
-		    "raise its limit (ulimit -v, LimitAS=)",
+		    "the store %s needs %" PRIu64
+		    " MiB of address space; raise its limit (ulimit -v, LimitAS=)",
 		    s->path, wanted_map_bytes(s) >> 20);
 	if (err)
 		return tally_fail(msg, err, "cannot open the store %s: %s",

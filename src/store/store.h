@@ -41,19 +41,19 @@ enum {
 };
 
 enum store_db {
-	STORE_ENTRY,  /* space, tenant, path -> entry; in the state hash */
-	STORE_TENANT, /* name -> id and limits; in the state hash */
-	STORE_USAGE,  /* usage, counters, chunk indexes */
-	STORE_EXPIRY, /* expiry time, entry key -> empty */
-	STORE_CHANGE, /* revision, number -> change */
-	STORE_IDEM,   /* idempotency records and their time index */
-	STORE_LEASE,  /* sessions and their locks; in the state hash */
-	STORE_LOCK,   /* kind, ino -> locks and waits; in the state hash */
-	STORE_INODE,  /* inode number -> entry keys, except for events */
-	STORE_STAGE, /* what a restore or an apply will set; wire/record/stage.h
-		      */
-	STORE_HISTORY, /* tenant, revision -> change; see fsm/history/history.h
-			*/
+	STORE_ENTRY,   /* space, tenant, path -> entry; in the state hash */
+	STORE_TENANT,  /* name -> id and limits; in the state hash */
+	STORE_USAGE,   /* usage, counters, chunk indexes */
+	STORE_EXPIRY,  /* expiry time, entry key -> empty */
+	STORE_CHANGE,  /* revision, number -> change */
+	STORE_IDEM,    /* idempotency records and their time index */
+	STORE_LEASE,   /* sessions and their locks; in the state hash */
+	STORE_LOCK,    /* kind, ino -> locks and waits; in the state hash */
+	STORE_INODE,   /* inode number -> entry keys, except for events */
+	STORE_STAGE,   /* what a restore or an apply will set;
+			* wire/record/stage.h */
+	STORE_HISTORY, /* tenant, revision -> change;
+			* see fsm/history/history.h */
 	STORE_VERSION, /* entry key -> its changes; see history_index.h */
 	STORE_DB_COUNT,
 };
@@ -112,8 +112,7 @@ uint64_t store_used_bytes(struct store *s);
 uint64_t store_map_bytes(struct store *s);
 /* What to do if the daemon cannot map a second store to replace its own. */
 #define STORE_MAP_ADVICE                                                       \
-	"raise its limit (ulimit -v, LimitAS=), or lower max_store_bytes or "  \
-	"archive.spool_bytes"
+	"raise its limit (ulimit -v, LimitAS=), or lower max_store_bytes or archive.spool_bytes"
 /* Return the number of reader slots in use, out of STORE_READERS_MAX. */
 unsigned store_readers(struct store *s);
 /* Enlarge the map. No transaction may exist; after a failure, close s. */
@@ -145,8 +144,8 @@ bool store_is_older(const char *path);
 
 enum store_fault {
 	STORE_FAULT_FILE,     /* a record, a page or the hash is invalid */
-	STORE_FAULT_ROLLBACK, /* the open file was overwritten by an older one
-			       */
+	STORE_FAULT_ROLLBACK, /* the open file was overwritten by
+			       * an older one */
 };
 
 /* Set the process-wide corruption handler, before starting any thread. It runs
@@ -188,8 +187,8 @@ int store_compact(struct store *s) TALLY_MUST_CHECK;
  * result of fn aborts the copy and is returned. Readers and the writer
  * continue, but freed pages are not reused meanwhile.
  * is_compact omits free pages. It fails with TALLY_ENOTSUP if LMDB has leaked
- * pages; a plain copy still works then. len is 0 while the file is prefetched.
- */
+ * pages; a plain copy still works then. len is 0 while the file
+ * is prefetched. */
 typedef int (*store_copy_fn)(const void *p, size_t len, void *arg);
 int store_copy(struct store *s, bool is_compact, store_copy_fn fn,
     void *arg) TALLY_MUST_CHECK;

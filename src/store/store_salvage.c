@@ -5,8 +5,8 @@
  * The trees are walked first. A bad branch page hides the leaves below it, so
  * all unvisited leaf pages are then scanned; a record's checksum identifies its
  * database. If the free list is intact, those pages are exactly the hidden live
- * ones. Otherwise they include obsolete pages, and their records are uncertain.
- */
+ * ones. Otherwise they include obsolete pages,
+ * and their records are uncertain. */
 #include <config.h>
 
 #include "store/salvage.h"
@@ -38,8 +38,8 @@ static bool copier_get(struct copier *c, enum store_db db,
 	return !err;
 }
 
-/* Raise the counters, which are zero if the metadata is lost, above a record.
- */
+/* Raise the counters, which are zero if the metadata is lost,
+ * above a record. */
 static void copier_count(struct copier *c, struct tally_bytes key,
     struct tally_bytes value, bool is_new)
 {

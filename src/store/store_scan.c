@@ -89,8 +89,8 @@ int store_scan_step(struct store_scan *s, struct store_txn *t, enum store_db db,
 		s->pages++;
 	s->pages += s->value_pages;
 	s->value_pages = 0;
-	/* A leaf holds at least two records, so this value has its own pages.
-	 */
+	/* A leaf holds at least two records,
+	 * so this value has its own pages. */
 	if (key.len + raw_len + sizeof(struct page_head) + 2 > page_size / 2)
 		s->value_pages =
 		    s->reads_values

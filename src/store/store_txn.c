@@ -180,8 +180,8 @@ void store_reset(struct store_txn *t)
 	if (is_reset)
 		return;
 	tally_assert(t->phase == STORE_READING);
-	/* This releases the snapshot, but retains the slot in the reader table.
-	 */
+	/* This releases the snapshot, but retains the slot
+	 * in the reader table. */
 	mdb_txn_reset(t->txn);
 	pthread_mutex_lock(&s->lock);
 	is_old = t->env != s->env;
@@ -237,8 +237,8 @@ int store_savepoint(struct store_txn *t)
 	t->parent = t->txn;
 	t->txn = child;
 	store_txn_move(t, STORE_SAVEPOINT);
-	/* LMDB undoes only the records. These are outside them until a commit.
-	 */
+	/* LMDB undoes only the records. These are outside them until
+	 * a commit. */
 	t->saved = t->state;
 	t->store->journal.saved_len = t->store->journal.effects.len;
 	t->saved_integrity = t->integrity;

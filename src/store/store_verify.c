@@ -155,10 +155,9 @@ static int verify_fail(const struct store_file *f, const char *path, int err,
 					   : tally_err_text(err));
 	if (f->format == STORE_FORMAT)
 		return tally_fail(msg, err,
-		    "cannot open the store %s: an upgrade to log format "
-		    "%" PRIu32
-		    " was finalized, but this release supports only formats up "
-		    "to %" PRIu32 "; install the newer release again",
+		    "cannot open the store %s: an upgrade to log format %" PRIu32
+		    " was finalized, but this release supports only formats up to %" PRIu32
+		    "; install the newer release again",
 		    path, f->info.state.log_format, cmd_version_max());
 	return tally_fail(msg, err,
 	    "cannot open the store %s: its format %" PRIu32

@@ -226,9 +226,7 @@ int main(int argc, char **argv)
 
 	if (!load_parse(&l, argc, argv)) {
 		(void)fprintf(stderr,
-		    "usage: load ADDRESS[,ADDRESS...] tally|etcd "
-		    "set|get|local|fill|scatter "
-		    "CLIENTS SECONDS|COUNT KEYS [WIDTH]\n");
+		    "usage: load ADDRESS[,ADDRESS...] tally|etcd set|get|local|fill|scatter CLIENTS SECONDS|COUNT KEYS [WIDTH]\n");
 		return 2;
 	}
 	l.conn = tally_alloc(l.clients / l.width * sizeof(*l.conn));

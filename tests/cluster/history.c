@@ -104,9 +104,9 @@ static int history_run(struct history *h, const char *out, const char *acked)
 		perror(out);
 		rc = 2;
 	}
-	(void)printf("history: %lu operations done, %lu with an unknown "
-		     "outcome, %lu not done; %lu local and %lu bounded reads; "
-		     "%lu violations\n",
+	(void)printf(
+	    "history: %lu operations done, %lu with an unknown outcome, %lu not done; "
+	    "%lu local and %lu bounded reads; %lu violations\n",
 	    h->ok, h->unknown, h->failed, h->local_reads, h->bounded_reads,
 	    h->broken);
 	return h->broken ? 1 : rc;

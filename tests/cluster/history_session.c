@@ -304,8 +304,7 @@ unsigned long history_verify(const struct history *h, const char *path)
 				       sizeof(*there.key), history_keys_cmp);
 			if (!is_there && lost++ < 10)
 				(void)fprintf(stderr,
-				    "history: LOST: %s was acknowledged, and "
-				    "%s does not have it\n",
+				    "history: LOST: %s was acknowledged, and %s does not have it\n",
 				    acked.key[k], h->socket[i]);
 		}
 		(void)printf("%s has %zu keys, %zu acknowledged\n",

@@ -6,8 +6,8 @@
  * Porcupine, and also requires revisions to increase in that order.
  *
  * An operation is a guarded list of steps on numeric values. One with an
- * unknown outcome may take effect at any time after its invocation, or never.
- */
+ * unknown outcome may take effect at any time after its invocation,
+ * or never. */
 #ifndef TALLY_TESTS_CLUSTER_LIN_H
 #define TALLY_TESTS_CLUSTER_LIN_H
 

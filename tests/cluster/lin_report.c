@@ -160,13 +160,14 @@ void lin_explain(const struct lin_part *part, FILE *out)
 	n = lin_shrink(
 	    (const struct lin_op *const *)part->op, part->nops, kept, &w);
 	(void)fprintf(out,
-	    "NOT LINEARIZABLE: no order of these %zu of %zu operations gives "
-	    "these results.\n%s\n    begin ms       end ms\n",
+	    "NOT LINEARIZABLE: no order of these %zu of %zu operations gives these results.\n"
+	    "%s\n"
+	    "    begin ms       end ms\n",
 	    n, part->nops,
 	    w.from_ns == INT64_MIN
 		? "Initially no key exists."
-		: "Initial values are arbitrary; operations that overlap the "
-		  "window's edges may or may not have taken effect.");
+		: "Initial values are arbitrary; "
+		  "operations that overlap the window's edges may or may not have taken effect.");
 	for (size_t i = 0; i < n; i++)
 		lin_print(kept[i], w, kept[0]->begin_ns, out);
 	free(kept);

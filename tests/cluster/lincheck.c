@@ -35,9 +35,9 @@ static int lincheck_parts(const char *path, const struct lin_history *h)
 			break;
 		}
 	}
-	(void)printf("%s: %s: %zu operations, %zu with an unknown outcome, %zu "
-		     "not done; %zu independent parts of at most %zu, %zu "
-		     "broken\n",
+	(void)printf(
+	    "%s: %s: %zu operations, %zu with an unknown outcome, %zu not done; "
+	    "%zu independent parts of at most %zu, %zu broken\n",
 	    path,
 	    broken    ? "BROKEN"
 	    : gave_up ? "UNDECIDED"

@@ -153,8 +153,8 @@ END_TEST
 
 START_TEST(unknown_transaction_is_atomic)
 {
-	static const char begin[] = "1 1 0 1 unknown 0 txn ? if a:- then "
-				    "set:a:1 set:b:1 else set:b:9\n";
+	static const char begin[] =
+	    "1 1 0 1 unknown 0 txn ? if a:- then set:a:1 set:b:1 else set:b:9\n";
 	char text[512];
 
 	(void)snprintf(text, sizeof(text), "%s%s", begin,
@@ -182,11 +182,11 @@ END_TEST
 
 START_TEST(keys_are_independent_unless_tied)
 {
-	struct lin_history h = read_text("1 1 0 1 ok 0 set a 1\n"
-					 "1 2 0 1 ok 0 set b 1\n"
-					 "1 3 0 1 ok 0 set c 1\n"
-					 "1 4 0 1 ok 0 txn yes if a:1 then "
-					 "get:c:1 else\n");
+	struct lin_history h =
+	    read_text("1 1 0 1 ok 0 set a 1\n"
+		      "1 2 0 1 ok 0 set b 1\n"
+		      "1 3 0 1 ok 0 set c 1\n"
+		      "1 4 0 1 ok 0 txn yes if a:1 then get:c:1 else\n");
 
 	ck_assert_uint_eq(h.nparts, 2);
 	ck_assert_uint_eq(h.part[0].nops + h.part[1].nops, 4);
@@ -399,8 +399,7 @@ static void small_op(uint64_t *random, bool is_known, char out[256])
 		break;
 	default:
 		(void)snprintf(out, 256,
-		    "txn %s if %s:%s then set:%s:%s bump:%s:1:%s else "
-		    "set:%s:%s get:%s:%s",
+		    "txn %s if %s:%s then set:%s:%s bump:%s:1:%s else set:%s:%s get:%s:%s",
 		    ANSWER(chosen), KEY, VALUE, KEY, NUMBER, KEY,
 		    ANSWER(numbers), KEY, NUMBER, KEY, ANSWER(values));
 		break;

@@ -34,8 +34,8 @@ enum {
 	WRITERS_SLOTS = 128,
 	WRITERS_VALUE_MAX = 3000,
 	/* Give up after this long without a response. The scripts make outages
-	 * whose length depends on the machine, so this is their deadline too.
-	 */
+	 * whose length depends on the machine,
+	 * so this is their deadline too. */
 	WRITERS_SILENCE_MS = 120000,
 };
 
@@ -537,8 +537,9 @@ int main(int argc, char **argv)
 		tally_close(w[i].t);
 	}
 	free(w);
-	(void)printf("%" PRIu64 " answers, %" PRIu64 " unknown outcomes, "
-		     "%" PRIu64 " refused for lack of space\n",
+	(void)printf("%" PRIu64 " answers, %" PRIu64
+		     " unknown outcomes, %" PRIu64
+		     " refused for lack of space\n",
 	    acked, unknown, full);
 	return acked ? 0 : 1;
 }

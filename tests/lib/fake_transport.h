@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * An in-process replacement for daemon/transport/transport.h, with one peer
- * thread per instance. Tests can cut connections and drop or modify responses.
- */
+ * thread per instance. Tests can cut connections and drop or
+ * modify responses. */
 #ifndef TALLY_TESTS_LIB_FAKE_TRANSPORT_H
 #define TALLY_TESTS_LIB_FAKE_TRANSPORT_H
 

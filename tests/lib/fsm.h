@@ -36,8 +36,8 @@ void tfsm_close(struct tfsm *f);
 void tfsm_reopen(struct tfsm *f);
 
 /* Build commands with tenant "default", mode 0644 and the default limit. A
- * CMD_LIMITS sets the limits on bytes and entries. The strings are not copied.
- */
+ * CMD_LIMITS sets the limits on bytes and entries.
+ * The strings are not copied. */
 struct cmd tfsm_op(enum cmd_type type, const char *key);
 struct cmd tfsm_op_value(
     enum cmd_type type, const char *key, const char *value);

@@ -175,8 +175,8 @@ static const struct fix_chunk *find_chunk(const uint8_t *hash)
 	return c;
 }
 
-/* Return the chunk list of new contents for op's blob, or of an append to it.
- */
+/* Return the chunk list of new contents for op's blob,
+ * or of an append to it. */
 static struct tally_bytes random_blob(const struct cmd *op)
 {
 	uint8_t hashes[2 * BLOB_HASH_LEN];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Prints the operation table as JSON, for contrib/dev/api-docs and for tests.
- */
+/* Prints the operation table as JSON, for contrib/dev/api-docs and
+ * for tests. */
 #include <config.h>
 
 #include <stdio.h>

@@ -33,8 +33,8 @@ void bucket_fini(void);
 /* Return a number below n. */
 unsigned bucket_rand(unsigned n);
 
-/* Start fn as a task. While *is_dead is set, its requests fail without effect.
- */
+/* Start fn as a task. While *is_dead is set, its requests fail
+ * without effect. */
 void task_start(
     void (*fn)(struct task *t, void *arg), void *arg, const bool *is_dead);
 void task_sleep(struct task *t, tally_msec ms);

@@ -130,8 +130,7 @@ void client_check(struct store_txn *t)
 			client_key(key, i, k);
 			SIM_CHECK(
 			    (client_count(t, key) >= 0) == c->is_created[k],
-			    "client %u: the state contradicts the result for "
-			    "%s",
+			    "client %u: the state contradicts the result for %s",
 			    i, key);
 		}
 	}

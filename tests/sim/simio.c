@@ -477,8 +477,8 @@ static int io_send(struct raft_io *io, struct raft_io_send *req,
 {
 	struct simio_server *s = simio_of(io);
 	const bool is_lost = gen_below(s->net->gen, 100) < s->loss;
-	/* Usually the sender does not notice, and otherwise at once or later.
-	 */
+	/* Usually the sender does not notice,
+	 * and otherwise at once or later. */
 	const uint32_t how = is_lost ? gen_below(s->net->gen, 8) : UINT32_MAX;
 	struct simop *op;
 

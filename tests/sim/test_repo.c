@@ -301,8 +301,8 @@ static void check_node(struct repo_site *site,
 
 	if (n->is_dead || n->checked_ms <= bucket_loss_ms)
 		return;
-	/* Another node may have let either expire in favour of a newer state.
-	 */
+	/* Another node may have let either expire in favour
+	 * of a newer state. */
 	if (retention_vouches_for(&n->report, &n->writer) &&
 	    (!s->range_count || n->writer.archived >= s->ranges[0].first))
 		require(site,

@@ -90,8 +90,7 @@ static void compare_database(const char *node, enum store_db db,
 		RUN_MUST_MSG(!err[0] && !err[1] &&
 				 tally_bytes_eq(key[0], key[1]) &&
 				 tally_bytes_eq(value[0], value[1]),
-		    "%s: record %zu of database %d (enum store_db) "
-		    "differs; " ADVICE,
+		    "%s: record %zu of database %d (enum store_db) differs; " ADVICE,
 		    node, n, db);
 		err[0] = store_iter_next(a, &key[0], &value[0]);
 		err[1] = store_iter_next(b, &key[1], &value[1]);

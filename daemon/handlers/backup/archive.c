@@ -49,8 +49,7 @@ static void on_accepted(struct job *j)
 	json_str(reply_begin(r), "status", "ok");
 	json_str(&r->json, "message",
 	    call->has_accepted
-		? "accepted the loss; now take a backup with `tally backup "
-		  "create`"
+		? "accepted the loss; now take a backup with `tally backup create`"
 		: "this node misses neither a volume nor a backup");
 	request_finish(r, reply_json_line(r));
 }

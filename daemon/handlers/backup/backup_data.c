@@ -257,8 +257,8 @@ static int check_encrypted(struct download *d)
 	    timeline_is_sealed(&m->timeline))
 		return 0;
 	return tally_fail(&d->job.msg, TALLY_EPERM,
-	    "backup %s is not encrypted, so only an administrator can download "
-	    "it; set backup.key_file on the nodes, and take a new one",
+	    "backup %s is not encrypted, so only an administrator can download it; "
+	    "set backup.key_file on the nodes, and take a new one",
 	    m->id);
 }
 

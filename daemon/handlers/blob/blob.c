@@ -29,22 +29,18 @@ static const char *failure_text(struct host *h, int err)
 {
 	switch (err) {
 	case TALLY_ENOQUORUM:
-		return "too few nodes could store the blob, so it was not "
-		       "created; try again";
+		return "too few nodes could store the blob, so it was not created; try again";
 	case TALLY_EINVAL:
-		return "the lengths of the chunks do not match \"size\": every "
-		       "chunk but the last must have 4 MiB";
+		return "the lengths of the chunks do not match \"size\": "
+		       "every chunk but the last must have 4 MiB";
 	case TALLY_ECORRUPT:
-		return "a chunk of this blob is corrupt or missing, and no "
-		       "node "
-		       "has a valid copy";
+		return "a chunk of this blob is corrupt or missing, and no node has a valid copy";
 	case TALLY_EAGAIN:
 		if (blob_outage(h->parts.blob) == BLOB_BUCKET_FAILING)
 			return BLOB_OUTAGE_TEXT;
 		if (blob_outage(h->parts.blob) == BLOB_VOLUME_MISSING)
 			return BLOB_DETACHED_TEXT;
-		return "a chunk of this blob is only on nodes that are "
-		       "unreachable; try again";
+		return "a chunk of this blob is only on nodes that are unreachable; try again";
 	default:
 		return "";
 	}
@@ -93,10 +89,10 @@ static void on_done(struct job *j)
 	}
 	if (err == TALLY_EFULL)
 		(void)request_fail(t->request, err,
-		    "the disk for blobs is full (min_free_bytes) on this node "
-		    "or on too many voters; free space there, or delete "
-		    "blobs, release them with `tally history purge PATH` or "
-		    "`tally history limits --bytes SIZE`, and run `tally gc`");
+		    "the disk for blobs is full (min_free_bytes) on this node or on too many voters; "
+		    "free space there, "
+		    "or delete blobs, release them with `tally history purge PATH` or `tally history limits --bytes SIZE`, "
+		    "and run `tally gc`");
 	else if (err == TALLY_EAGAIN && t->is_local)
 		err = revocation_fail_unconfirmed(t->request);
 	else if (err == TALLY_ECORRUPT && t->names_chunks)
@@ -148,8 +144,8 @@ int transfer_fail_missing(struct request *r)
 {
 	/* A mount would take TALLY_ENOTFOUND for the removal of its file. */
 	return request_fail(r, TALLY_ENODATA,
-	    "no node has a chunk with this hash: it was never stored, was "
-	    "unused for blobs.grace, or is lost (see `tally blob lost`)");
+	    "no node has a chunk with this hash: "
+	    "it was never stored, was unused for blobs.grace, or is lost (see `tally blob lost`)");
 }
 
 int transfer_check_indexed(struct request *r, const uint8_t hash[BLOB_HASH_LEN])
@@ -218,10 +214,9 @@ static int fail_claim(
 	if (!result->has_number)
 		return propose_fail_quota(r, result);
 	return request_fail(r, err,
-	    "quota exceeded: the tenant's uncommitted, replaced and deleted "
-	    "blobs use %" PRIu64 " of %" PRIu64
-	    " bytes; try again when blobs.grace has passed, or raise "
-	    "bytes_on_disk",
+	    "quota exceeded: the tenant's uncommitted, replaced and deleted blobs use %" PRIu64
+	    " of %" PRIu64
+	    " bytes; try again when blobs.grace has passed, or raise bytes_on_disk",
 	    result->usage, result->limit);
 }
 
@@ -315,7 +310,7 @@ int handle_blob_lost(struct request *r)
 		return request_fail(r, TALLY_EAGAIN, "the node is starting");
 	if (blob_put_lost(r->host->parts.blob, reply_begin(r)))
 		return request_fail(r, TALLY_EAGAIN,
-		    "this node is not up to date, so it cannot tell which "
-		    "blobs are lost; see `tally status`, or use another node");
+		    "this node is not up to date, so it cannot tell which blobs are lost; "
+		    "see `tally status`, or use another node");
 	return reply_json_line(r);
 }

@@ -284,8 +284,7 @@ int handle_blob_chunk_get(
 
 	if (a->offset >= BLOB_CHUNK || a->length > BLOB_CHUNK)
 		return request_fail(r, TALLY_EINVAL,
-		    "\"offset\" and \"length\" must lie within a chunk of %d "
-		    "bytes",
+		    "\"offset\" and \"length\" must lie within a chunk of %d bytes",
 		    BLOB_CHUNK);
 	if (!transfer_may_read(r, a->hash, hash, &err))
 		return err;
@@ -333,8 +332,8 @@ int download_reply_with_head(struct request *r, struct tally_bytes list)
 
 	if (err)
 		return err;
-	/* Heads that a disk or the bucket delays must not displace downloads.
-	 */
+	/* Heads that a disk or the bucket delays must not
+	 * displace downloads. */
 	if (d->list.n != 1 || all->count >= DOWNLOADS_MAX / 4 ||
 	    download_begin(r, d))
 		return reply_send(r, 200, REPLY_RAW);

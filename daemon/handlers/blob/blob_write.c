@@ -2,8 +2,8 @@
 /*
  * Blob uploads. The body is cut into chunks as it arrives. One chunk is
  * replicated while the next is received, and the blob is proposed once a
- * majority has them all. The chunks of an aborted upload are garbage-collected.
- */
+ * majority has them all. The chunks of an aborted upload
+ * are garbage-collected. */
 #include <config.h>
 
 #include "daemon/handlers/blob/blob.h"
@@ -318,8 +318,7 @@ static int take_form_key(struct request *r, const struct multipart *form)
 	if (form->state != MULTIPART_END || !form->has_file ||
 	    tally_path_check(r->args.path))
 		return request_fail(r, TALLY_EINVAL,
-		    "the form needs the fields key (a relative path) and blob "
-		    "(a file)");
+		    "the form needs the fields key (a relative path) and blob (a file)");
 	return request_check_prefix(r, r->args.path);
 }
 
@@ -404,8 +403,7 @@ int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
 
 	if (!chunk_edit_is_valid(&edit))
 		return request_fail(r, TALLY_EINVAL,
-		    "\"size\" must be positive, and the body must consist of "
-		    "extents that end within it");
+		    "\"size\" must be positive, and the body must consist of extents that end within it");
 	if (!transfer_may_read(r, a->hash, base, &err))
 		return err;
 	err = upload_begin(r, 0, &u);
@@ -477,14 +475,12 @@ static int check_commit_body(
 		    a->size == a->hashes.len)
 			return 0;
 		return request_fail(r, TALLY_EINVAL,
-		    "with \"is_inline\", the body must have \"size\" bytes, "
-		    "from 1 to %d",
+		    "with \"is_inline\", the body must have \"size\" bytes, from 1 to %d",
 		    BLOB_INLINE_MAX);
 	}
 	if (a->hashes.len != blob_chunks(a->size) * BLOB_HASH_LEN)
 		return request_fail(r, TALLY_EINVAL,
-		    "the body must have one %d-byte hash for each 4 MiB of "
-		    "\"size\"",
+		    "the body must have one %d-byte hash for each 4 MiB of \"size\"",
 		    BLOB_HASH_LEN);
 	/* Otherwise the claim checks the grants. */
 	return transfer_checks_chunks(r) ? 0 : chunk_grant_check(r, a->hashes);
@@ -523,8 +519,8 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 		err = upload_begin(r, a->ttl, &u);
 	if (err)
 		return err;
-	/* This is a write to an open file, which keeps its TTL as in fs/write.
-	 */
+	/* This is a write to an open file, which keeps its TTL as
+	 * in fs/write. */
 	if (r->args.common.at && !r->args.path.len && !a->has_ttl)
 		u->cmd.set.keeps_ttl = true;
 	if (a->has_revision)

@@ -129,8 +129,8 @@ void chunk_grant_put(struct request *r, const uint8_t hash[BLOB_HASH_LEN],
 int chunk_grant_fail(struct request *r)
 {
 	return request_fail(r, TALLY_EACCES,
-	    "this client has not recently uploaded the chunk, or opened a blob "
-	    "with it; open or write the blob again");
+	    "this client has not recently uploaded the chunk, or opened a blob with it; "
+	    "open or write the blob again");
 }
 
 int chunk_grant_check(struct request *r, struct tally_bytes hashes)

@@ -8,8 +8,8 @@
  * A node grants, in its memory, the chunks that the client uploads and those
  * whose hashes it reads. A CMD_CHUNKS that the client causes also records the
  * grant in the tenant's chunk index, where it lasts for blobs.grace. An upload
- * or an open blob can therefore continue on another node, or after a restart.
- */
+ * or an open blob can therefore continue on another node,
+ * or after a restart. */
 #ifndef TALLY_DAEMON_HANDLERS_BLOB_CHUNK_GRANT_H
 #define TALLY_DAEMON_HANDLERS_BLOB_CHUNK_GRANT_H
 

@@ -127,8 +127,8 @@ static int promote(
 	if (m->role == MSG_ROLE_STANDBY || m->force || has_caught_up)
 		return 0;
 	return request_fail(r, TALLY_EMEMBER,
-	    "member %" PRIu64 " is %s and %" PRIu64 " entries behind; it can "
-	    "become a voter once it has caught up",
+	    "member %" PRIu64 " is %s and %" PRIu64
+	    " entries behind; it can become a voter once it has caught up",
 	    info->id, peer_state_name(info->state), info->lag_entries);
 }
 

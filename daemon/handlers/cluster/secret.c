@@ -27,22 +27,17 @@ static void erase(struct request *r)
 static const char *outcome(const struct secret_change *c)
 {
 	if (!c->request->host->parts.rotation)
-		return "all API keys are revoked; this node has no peers, and "
-		       "so no cluster secret";
+		return "all API keys are revoked; this node has no peers, and so no cluster secret";
 	if (c->is_emergency && c->job.nmissing)
 		return "the secret is rotated and all API keys are revoked; "
-		       "the "
-		       "missing members are locked out until you give them "
-		       "DATA_DIR/secret of this node and restart them";
+		       "the missing members are locked out until you give them DATA_DIR/secret of this node and restart them";
 	if (c->is_emergency)
 		return "the secret is rotated and all API keys are revoked; "
-		       "new "
-		       "nodes need DATA_DIR/secret of this node";
+		       "new nodes need DATA_DIR/secret of this node";
 	return c->job.is_complete
-		   ? "the secret is rotated; new nodes need DATA_DIR/secret of "
-		     "this node"
-		   : "the new secret is in use; the previous one is accepted "
-		     "until the missing members have returned or been removed";
+		   ? "the secret is rotated; new nodes need DATA_DIR/secret of this node"
+		   : "the new secret is in use; "
+		     "the previous one is accepted until the missing members have returned or been removed";
 }
 
 static int respond(const struct secret_change *c)
@@ -132,8 +127,8 @@ int handle_rotate_secret(struct request *r, const struct rotate_secret_args *a)
 
 	if (!r->host->parts.rotation && (!a->emergency || a->has_secret))
 		return request_fail(r, TALLY_EMEMBER,
-		    "this node has no peers, and so no cluster secret; to "
-		    "replace API keys, see `tally help key revoke`");
+		    "this node has no peers, and so no cluster secret; "
+		    "to replace API keys, see `tally help key revoke`");
 	c->request = r;
 	c->done.run = on_rotated;
 	c->job.on_done = on_job_done;

@@ -44,14 +44,13 @@ static int upgrade_check(const struct upgrade *u, struct tally_errmsg *msg)
 
 		if (!is_reachable(m))
 			return tally_fail(msg, TALLY_EPRECOND,
-			    "node %" PRIu64 " (%s) is unreachable, so its "
-			    "release is unknown; start or remove it before "
-			    "finalizing",
+			    "node %" PRIu64
+			    " (%s) is unreachable, so its release is unknown; start or remove it before finalizing",
 			    m->id, *m->name ? m->name : m->address);
 		if (m->format_max < u->target)
 			return tally_fail(msg, TALLY_EPRECOND,
-			    "node %" PRIu64 " (%s) runs tallyd %s, which does "
-			    "not support format %" PRIu32
+			    "node %" PRIu64
+			    " (%s) runs tallyd %s, which does not support format %" PRIu32
 			    "; upgrade it before finalizing",
 			    m->id, *m->name ? m->name : m->address, m->version,
 			    u->target);
@@ -85,8 +84,7 @@ int handle_upgrade_status(struct request *r)
 		state = "ready";
 		(void)snprintf(next.text, sizeof(next.text),
 		    "all members support format %" PRIu32
-		    "; run `tally upgrade finalize` once you no longer want "
-		    "to roll back",
+		    "; run `tally upgrade finalize` once you no longer want to roll back",
 		    u.target);
 	}
 	json_str(reply_begin(r), "state", state);

@@ -27,8 +27,7 @@ int handle_member_expect(struct request *r, const struct member_expect_args *a)
 	cmd.voters.count = a->has_voters ? (uint32_t)a->voters : node.voters;
 	if (cmd.voters.count < voters_lasting(node.voters))
 		return request_fail(r, TALLY_EPRECOND,
-		    "the cluster has %u voters; first remove or demote those "
-		    "that it should not have",
+		    "the cluster has %u voters; first remove or demote those that it should not have",
 		    node.voters);
 	return propose(r, &cmd, on_recorded);
 }

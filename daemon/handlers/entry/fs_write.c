@@ -77,8 +77,7 @@ int handle_fs_setattr(struct request *r, const struct fs_setattr_args *a)
 	setattr_command(r, a, &cmd);
 	if (!cmd.setattr.mask)
 		return request_fail(r, TALLY_EINVAL,
-		    "nothing to set: give perm, uid, gid, atime_ns, mtime_ns, "
-		    "size or ttl");
+		    "nothing to set: give perm, uid, gid, atime_ns, mtime_ns, size or ttl");
 	if (r->view.barrier)
 		admit_top_of_key(r);
 	else if (may_target_top_of_key(r))
@@ -96,8 +95,7 @@ int handle_fs_ttl(struct request *r, const struct fs_ttl_args *a)
 	    (!tally_duration_parse(text, TALLY_DURATION_S, &attrs.ttl) ||
 		!attrs.ttl))
 		return request_fail(r, TALLY_EINVAL,
-		    "expected never, or a positive duration such as 90, 15m, "
-		    "12h or 30d");
+		    "expected never, or a positive duration such as 90, 15m, 12h or 30d");
 	return handle_fs_setattr(r, &attrs);
 }
 

@@ -209,8 +209,8 @@ static int refuse_bare_inode(struct request *r)
 		return request_fail(r, TALLY_ESTALE,
 		    "the file has been removed; open it again");
 	return request_fail(r, TALLY_EPERM,
-	    "an API key must name the file with \"path\" or \"at\", unless it "
-	    "was removed recently; open the file again");
+	    "an API key must name the file with \"path\" or \"at\", unless it was removed recently; "
+	    "open the file again");
 }
 
 /* Check that the client could have locked the file just before its removal. All
@@ -543,8 +543,8 @@ struct lock_waiter {
 static int fail_session(struct request *r)
 {
 	return request_fail(r, TALLY_ESESSION,
-	    "the session has ended or its lease has expired; other clients may "
-	    "have acquired its locks");
+	    "the session has ended or its lease has expired; "
+	    "other clients may have acquired its locks");
 }
 
 static int on_session_lock(

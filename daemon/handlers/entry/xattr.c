@@ -163,8 +163,8 @@ static int change_ttl(struct request *r, const struct cmd_xattr *xattr)
 	    (xattr->value.len > TTL_DIGITS_MAX ||
 		!tally_duration_parse(xattr->value, TALLY_DURATION_S, &ttl_s)))
 		return request_fail(r, TALLY_EINVAL,
-		    COMPUTED_PREFIX "ttl must be a number of seconds, or a "
-				    "duration such as 30d");
+		    COMPUTED_PREFIX
+		    "ttl must be a number of seconds, or a duration such as 30d");
 	if (xattr->create_only || xattr->replace_only)
 		return request_reject(r,
 		    xattr->create_only ? "create" : "replace",

@@ -22,8 +22,7 @@ int compare_init(
 	path = tally_path_trim(path);
 	if (path.len && tally_path_check(path))
 		return request_fail(r, tally_path_check(path),
-		    "the path must be relative, have at most %d bytes, and "
-		    "have no empty, \".\" or \"..\" components",
+		    "the path must be relative, have at most %d bytes, and have no empty, \".\" or \"..\" components",
 		    TALLY_PATH_MAX);
 	out->caller = &r->client.caller;
 	out->top =
@@ -186,8 +185,8 @@ void pair_put_patch(
 /* --- Gaps */
 
 /* Return the part of a gap that lies within the top, in *path. Its modes of the
- * past are unknown, so the current ones decide whether the client may see it.
- */
+ * past are unknown, so the current ones decide whether the client may
+ * see it. */
 static int gap_access(const struct comparison *c, const struct side *now,
     struct tally_bytes *path)
 {

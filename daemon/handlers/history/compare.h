@@ -48,8 +48,8 @@ int pair_get_contents(struct comparison *c, struct pair *p) TALLY_MUST_CHECK;
 /* Append the JSON members "space", "path" and "kind". */
 void pair_put_name(const struct pair *p, struct json_writer *out);
 /* Append the member "patch" with the result of pair_patch. If c->now is set,
- * and the entry is private then or in either state, append "private" instead.
- */
+ * and the entry is private then or in either state,
+ * append "private" instead. */
 void pair_put_patch(
     const struct comparison *c, const struct pair *p, struct json_writer *out);
 /* Return whether other users may not read path, or search a directory above it.

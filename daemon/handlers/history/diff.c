@@ -184,8 +184,8 @@ static int diff_paths(struct diff *d)
 	return err;
 }
 
-/* Append whether the top exists in either state, as far as the client may know.
- */
+/* Append whether the top exists in either state,
+ * as far as the client may know. */
 static int put_exists(struct diff *d)
 {
 	const struct comparison *c = &d->compare;

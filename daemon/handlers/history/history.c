@@ -13,8 +13,8 @@
  * a change that begins a new item.
  *
  * A restored cluster begins with an empty history. Until that is first trimmed,
- * an administrator's listing starts with the changes in its ancestors' archive.
- */
+ * an administrator's listing starts with the changes
+ * in its ancestors' archive. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
@@ -285,8 +285,8 @@ static enum tally_kind kind_of(const struct item *i)
 	return i->pair.has_new ? i->pair.new.kind : i->pair.old.kind;
 }
 
-/* Return true if the open row of a brief listing describes i, but for its path.
- */
+/* Return true if the open row of a brief listing describes i,
+ * but for its path. */
 static bool continues_run(const struct item *run, const struct item *i)
 {
 	if (!run->op || strcmp(run->op, i->op) != 0)
@@ -437,8 +437,8 @@ static bool is_implied(const struct item *i, const struct item *all, size_t n)
 	return false;
 }
 
-/* Drop the items that only repeat others, and name the operation of the rest.
- */
+/* Drop the items that only repeat others, and name the operation
+ * of the rest. */
 static const char *settle_items(struct listing *l)
 {
 	size_t count, kept = 0;
@@ -462,8 +462,8 @@ static const char *settle_items(struct listing *l)
 	return op;
 }
 
-/* Append the row of an edit, unless it has no effect that the client may see.
- */
+/* Append the row of an edit, unless it has no effect that the client
+ * may see. */
 static int put_edit(struct listing *l, const struct history_edit *e)
 {
 	struct json_writer *out = &l->scan.request->json;
@@ -511,8 +511,8 @@ static void close_edits(struct listing *l, uint64_t revision)
 			l->open[i] = l->open[--l->open_count];
 }
 
-/* Read the next edit, or return TALLY_ENOTFOUND after the last that is wanted.
- */
+/* Read the next edit, or return TALLY_ENOTFOUND after the last that
+ * is wanted. */
 static int next_edit(struct listing *l, struct edit_reader *reader)
 {
 	int err = scan_check(&l->scan);
@@ -718,8 +718,8 @@ static int list_inherited(struct listing *l, struct past_journal *order)
 	if (!err || l->scan.has_more)
 		return 0;
 	tally_fail_prefix(&j->msg,
-	    "cannot list the changes from before this "
-	    "cluster was restored; give --since %" PRIu64 " to omit them",
+	    "cannot list the changes from before this cluster was restored; give --since %" PRIu64
+	    " to omit them",
 	    l->since);
 	return TALLY_EIO;
 }

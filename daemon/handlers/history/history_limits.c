@@ -132,8 +132,7 @@ static int parse_limits(struct request *r, const struct history_limits_args *a,
 				TALLY_DURATION_S, &s->max_age_s) ||
 			       s->max_age_s > HISTORY_AGE_MAX_S))
 		return request_fail(r, TALLY_EINVAL,
-		    "\"age\" must be off, or a duration of up to ten years, "
-		    "such as 12h or 7d");
+		    "\"age\" must be off, or a duration of up to ten years, such as 12h or 7d");
 	if (a->bytes && strcmp(a->bytes, "off") == 0)
 		s->max_bytes = 0;
 	else if (a->bytes && !units_parse_bytes(a->bytes, &s->max_bytes))
@@ -212,9 +211,9 @@ int handle_history_limits(
 		describe_limits(&s, &message);
 	if (loss.len)
 		tally_buf_printf(&message,
-		    is_dry ? "these limits would permanently remove %.*s; "
-			     "nothing was changed, add --yes to confirm"
-			   : "\nremoving %.*s",
+		    is_dry
+			? "these limits would permanently remove %.*s; nothing was changed, add --yes to confirm"
+			: "\nremoving %.*s",
 		    (int)loss.len, (const char *)loss.p);
 	tally_buf_fini(&loss);
 	json_bool(reply_begin(r), "dry_run", is_dry);
@@ -336,19 +335,19 @@ static void describe_gap(
 	put_path(out, g->path);
 	tally_buf_str(out, ", of keys and blobs alike");
 	if (g->action == HISTORY_EXCLUDE)
-		tally_buf_str(out, "\nchanges to an excluded path are not "
-				   "retained and cannot be undone");
+		tally_buf_str(out,
+		    "\nchanges to an excluded path are not retained and cannot be undone");
 	for (size_t i = 0; i < g->ncurrent; i++) {
 		tally_buf_str(out, "\n");
 		put_path(out, g->current[i]);
-		tally_buf_str(out, " still exists; if it holds the secret, "
-				   "change or delete it and then purge it");
+		tally_buf_str(out,
+		    " still exists; if it holds the secret, change or delete it and then purge it");
 	}
 	if (g->action == HISTORY_PURGE)
 		tally_buf_str(out,
-		    "\nbackups and the archive still hold these versions; so "
-		    "do the Raft log and free pages until `tally compact`, and "
-		    "blob chunks until they are collected (blobs.grace)");
+		    "\nbackups and the archive still hold these versions; "
+		    "so do the Raft log and free pages until `tally compact`, "
+		    "and blob chunks until they are collected (blobs.grace)");
 	if (is_dry)
 		tally_buf_str(
 		    out, "\nnothing was changed; add --yes to confirm");
@@ -406,8 +405,7 @@ static int check_gap(struct request *r, struct gap_request *g)
 		if (excludes && g->action == HISTORY_INCLUDE &&
 		    tally_path_under(g->path, old.path))
 			return request_fail(r, TALLY_EINVAL,
-			    "a directory above this path is excluded; include "
-			    "that first (see `tally history status`)");
+			    "a directory above this path is excluded; include that first (see `tally history status`)");
 		g->is_known |= tally_path_within(g->path, old.path);
 		is_excluded |= excludes && tally_bytes_eq(old.path, g->path);
 		count += old.until > w.first &&
@@ -418,13 +416,12 @@ static int check_gap(struct request *r, struct gap_request *g)
 		return is_excluded
 			   ? 0
 			   : request_fail(r, TALLY_ENOTFOUND,
-				 "this path is not excluded; see `tally "
-				 "history status`");
+				 "this path is not excluded; see `tally history status`");
 	if (count < HISTORY_GAPS_MAX / (g->action == HISTORY_PURGE ? 1U : 2U))
 		return 0;
 	return request_fail(r, TALLY_ETOOBIG,
-	    "the tenant already has %u excluded or purged paths; purge a "
-	    "directory that contains several of them",
+	    "the tenant already has %u excluded or purged paths; "
+	    "purge a directory that contains several of them",
 	    count);
 }
 
@@ -454,8 +451,8 @@ static int handle_gap(struct request *r, enum history_action action,
 		return err;
 	if (action == HISTORY_PURGE && path.len && !g->changes && !g->is_known)
 		return request_fail(r, TALLY_ENOTFOUND,
-		    "this path does not exist and has no retained history, so "
-		    "nothing was purged; check its spelling and the tenant");
+		    "this path does not exist and has no retained history, so nothing was purged; "
+		    "check its spelling and the tenant");
 	if (!is_confirmed && (g->changes || action == HISTORY_PURGE))
 		return reply_gap(r, true, store_state(r->view.txn)->revision);
 	return propose(r, &cmd, on_swept);

@@ -76,8 +76,7 @@ static int set_target(
 	    (!point_parse(a->time, &spec) ||
 		!(spec.kind == POINT_TIME || spec.kind == POINT_AGO)))
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"time\" must be a time such as 2026-12-25 14:30 "
-		    "(UTC) or 10m-ago");
+		    "argument \"time\" must be a time such as 2026-12-25 14:30 (UTC) or 10m-ago");
 	(void)snprintf(text, 24, "%" PRIu64, a->revision);
 	if (!a->has_from) {
 		c->undo.point = a->has_time ? a->time : text;
@@ -85,8 +84,7 @@ static int set_target(
 	}
 	if (spec.kind == POINT_AGO)
 		return request_fail(r, TALLY_EINVAL,
-		    "another archive requires a time such as 2026-12-25 14:30 "
-		    "(UTC)");
+		    "another archive requires a time such as 2026-12-25 14:30 (UTC)");
 	c->order.query =
 	    (struct repo_query){.kind = a->has_time ? REPO_TIME : REPO_REVISION,
 		.time_ns = spec.time_ns,
@@ -106,13 +104,12 @@ static int set_source(
 		    "name a backup, a time or a revision to restore");
 	if (has_target && (a->has_upload || (a->has_from && !is_location)))
 		return request_fail(r, TALLY_EINVAL,
-		    "give only one point; a time or revision can be combined "
-		    "only with the location of an archive");
+		    "give only one point; "
+		    "a time or revision can be combined only with the location of an archive");
 	if (a->allow_plaintext && !is_location && !a->has_upload)
 		return request_fail(r, TALLY_EINVAL,
-		    "\"allow_plaintext\" applies only to a path, a URL or an "
-		    "upload; for this cluster's locations, set "
-		    "backup.allow_plaintext");
+		    "\"allow_plaintext\" applies only to a path, a URL or an upload; "
+		    "for this cluster's locations, set backup.allow_plaintext");
 	if (a->has_warning && !a->has_upload)
 		return request_reject(r, "warning", "an upload");
 	c->order.warning = a->has_warning ? a->warning : NULL;
@@ -159,8 +156,7 @@ int handle_restore(struct request *r, const struct restore_args *a)
 		err = set_scope(r, a, u);
 	if (!err && !a->dry_run && !a->yes)
 		err = request_fail(r, TALLY_EINVAL,
-		    "a restore replaces current data; add --yes to confirm, or "
-		    "--dry-run to list the changes");
+		    "a restore replaces current data; add --yes to confirm, or --dry-run to list the changes");
 	return err ? err : undo_submit(u);
 }
 

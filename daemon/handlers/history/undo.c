@@ -56,8 +56,8 @@ int undo_set_path(struct undo *u, struct tally_bytes path)
 	if (!u->cmd.key.len || !tally_path_check(u->cmd.key))
 		return 0;
 	return request_fail(r, TALLY_EINVAL,
-	    "the path must be relative, have at most %d bytes, and have no "
-	    "component that is empty, \".\" or \"..\"",
+	    "the path must be relative, have at most %d bytes, "
+	    "and have no component that is empty, \".\" or \"..\"",
 	    TALLY_PATH_MAX);
 }
 
@@ -269,8 +269,8 @@ static int set_revisions(struct undo *u, const char *list)
 
 		if (!parse_range(word, ranges + i * UNDO_RANGE_LEN))
 			return request_fail(r, TALLY_EINVAL,
-			    "\"%.*s\" is not a revision, or a range such as "
-			    "4710-4720; if it is a path, append a slash",
+			    "\"%.*s\" is not a revision, or a range such as 4710-4720; "
+			    "if it is a path, append a slash",
 			    (int)(word.len < 64 ? word.len : 64),
 			    word.len ? (const char *)word.p : "");
 	}
@@ -286,13 +286,11 @@ static int check_all_tenants(struct request *r)
 	if (r->client.role != CONF_ROLE_ADMIN || r->client.is_confined ||
 	    r->client.caller.flags & CMD_CALLER_UNPRIVILEGED)
 		return request_fail(r, TALLY_EPERM,
-		    "only an administrator of the cluster may revert in all "
-		    "tenants");
+		    "only an administrator of the cluster may revert in all tenants");
 	if (r->headers.tenant.p || r->headers.fence.session ||
 	    r->headers.fence.job)
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"all_tenants\" conflicts with the selection of "
-		    "a tenant, and with a fence");
+		    "argument \"all_tenants\" conflicts with the selection of a tenant, and with a fence");
 	return 0;
 }
 
@@ -305,14 +303,12 @@ int handle_revert(struct request *r, const struct revert_args *a)
 
 	if (!err && is_latest && a->path.len && a->all_tenants)
 		return request_fail(r, TALLY_EINVAL,
-		    "the latest edit is that of one tenant; add \"since\" to "
-		    "select in all");
+		    "the latest edit is that of one tenant; add \"since\" to select in all");
 	if (a->exact && !a->has_revisions)
 		return request_reject(r, "exact", "revisions");
 	if (is_latest && !a->path.len)
 		return request_fail(r, TALLY_EINVAL,
-		    "select changes with \"revisions\", \"path\", \"since\", "
-		    "\"until\" or \"author\"");
+		    "select changes with \"revisions\", \"path\", \"since\", \"until\" or \"author\"");
 	undo_init(u, r, CMD_REVERT);
 	u->is_dry_run = a->dry_run || !a->yes;
 	u->selects_edits =

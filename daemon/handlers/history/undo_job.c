@@ -81,8 +81,7 @@ static int find_saved(struct run *r)
 	if (!err &&
 	    (b->relation != PAST_OWN || b->manifest.status != BACKUP_COMPLETE))
 		return tally_fail(r->msg, TALLY_EINVAL,
-		    "the --saved backup %s is corrupt or not from this "
-		    "cluster",
+		    "the --saved backup %s is corrupt or not from this cluster",
 		    b->manifest.id);
 	r->cmd->undo.saved_revision = b->manifest.state.revision;
 	return err;
@@ -291,8 +290,7 @@ static int check_deletions(struct run *r, const struct resolved_point *p)
 	if (err == TALLY_ENOTENANT) {
 		r->undo->is_outside = true;
 		return tally_fail(r->msg, TALLY_ERANGE,
-		    "there is no tenant \"%.*s\" (see `tally tenant create`), "
-		    "so it has no history",
+		    "there is no tenant \"%.*s\" (see `tally tenant create`), so it has no history",
 		    (int)name.len, (const char *)name.p);
 	}
 	if (name.len) {
@@ -304,8 +302,8 @@ static int check_deletions(struct run *r, const struct resolved_point *p)
 		return err;
 	r->undo->is_outside = true;
 	return tally_fail(r->msg, TALLY_ERANGE,
-	    "a tenant was deleted with its history after that point, so the "
-	    "history can restore only a tenant that existed then (-t NAME)");
+	    "a tenant was deleted with its history after that point, "
+	    "so the history can restore only a tenant that existed then (-t NAME)");
 }
 
 static int resolve_restore(struct run *r)
@@ -345,8 +343,8 @@ static int check_unambiguous(struct run *r, tally_nsec time_ns)
 		return 0;
 	tally_clock_rfc3339(time_ns, time);
 	return tally_fail(r->msg, TALLY_EINVAL,
-	    "\"%s\" is both a time and the label of a backup; write %s or "
-	    "'" POINT_BACKUP_PREFIX "%s'",
+	    "\"%s\" is both a time and the label of a backup; write %s or '" POINT_BACKUP_PREFIX
+	    "%s'",
 	    u->point, time, u->point);
 }
 
@@ -449,9 +447,8 @@ static int check_moved_from_gap(struct run *r, struct undo_plan *p)
 		return err;
 	path = entry_key_path(i->key);
 	return tally_fail(r->msg, TALLY_ECOMPARE,
-	    "\"%.*s\" would be lost, because it comes from a path whose "
-	    "history was purged or is excluded; move it back or delete it "
-	    "first, or restore from a backup",
+	    "\"%.*s\" would be lost, because it comes from a path whose history was purged or is excluded; "
+	    "move it back or delete it first, or restore from a backup",
 	    (int)MIN(path.len, 200), (const char *)path.p);
 }
 
@@ -518,9 +515,9 @@ static int explain(struct run *r)
 	    get_le64(r->cmd->undo.ranges.p) <= r->first)
 		return expired_refuse_ranges(&r->expired, s.tenant);
 	return point_fail_range(r->txn, s.tenant,
-	    r->cmd->type == CMD_REVERT ? "the state before or after a selected "
-					 "revision"
-				       : r->undo->point,
+	    r->cmd->type == CMD_REVERT
+		? "the state before or after a selected revision"
+		: r->undo->point,
 	    r->msg);
 }
 
@@ -623,11 +620,10 @@ static int explain_doubt(struct run *r)
 	}
 	/* Beside a heartbeat, the first command goes back far. */
 	(void)tally_fail(r->msg, TALLY_ECOMPARE,
-	    "the latest edit may be only part of a command, since it ends "
-	    "%" PRId64 " s of changes; `tally revert PATH` lists points in "
-	    "between; undo all of that time with "
-	    "`%.*s --since %" PRIu64 " --yes`, or the latest with "
-	    "`%.*s --since %" PRIu64 " --yes`",
+	    "the latest edit may be only part of a command, since it ends %" PRId64
+	    " s of changes; `tally revert PATH` lists points in between; "
+	    "undo all of that time with `%.*s --since %" PRIu64
+	    " --yes`, or the latest with `%.*s --since %" PRIu64 " --yes`",
 	    r->doubt.span_ns / NS_PER_S + 1, (int)command.len,
 	    (const char *)command.p, r->doubt.since, (int)command.len,
 	    (const char *)command.p, r->doubt.first - 1);
@@ -786,8 +782,7 @@ static int ensure_chunks(struct run *r)
 			    "cannot bring back the blob \"%.*s\": %s",
 			    (int)MIN(path.len, 200), (const char *)path.p,
 			    err == TALLY_ECORRUPT
-				? "a chunk of that version is lost; narrow the "
-				  "scope, or restore it from a backup"
+				? "a chunk of that version is lost; narrow the scope, or restore it from a backup"
 				: tally_err_text(err));
 	}
 	/* The backup has its own copy. */
@@ -875,8 +870,8 @@ static int check_expired(struct run *r)
 	    undo_changes(s) || !s->n[UNDO_F_EXPIRED])
 		return 0;
 	return tally_fail(r->msg, TALLY_ENOTFOUND,
-	    "the earlier versions have expired; to bring one back "
-	    "without its expiry time, name the revision of its expiry");
+	    "the earlier versions have expired; "
+	    "to bring one back without its expiry time, name the revision of its expiry");
 }
 
 static void report(struct run *r, struct tally_buf *out)
@@ -954,8 +949,8 @@ static int run_tree(struct undo *u)
 	struct json_writer w;
 	int err = 0;
 
-	/* The client's comparison may not have had to wait for a recent lock.
-	 */
+	/* The client's comparison may not have had to wait for
+	 * a recent lock. */
 	apply_want(apply, index);
 	while (!err && apply_visible(apply) < index)
 		err = job_pause(&u->job, deadline_ms) ? 0 : TALLY_EAGAIN;

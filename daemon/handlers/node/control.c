@@ -21,8 +21,8 @@ struct control {
 	bool is_collecting;
 };
 
-/* --- Draining. The alarm is the state; daemon/cluster/step_down.c acts on it.
- */
+/* --- Draining. The alarm is the state; daemon/cluster/step_down.c acts
+ * on it. */
 
 struct drain {
 	struct list node;
@@ -117,8 +117,8 @@ int handle_shutdown(struct request *r, const struct shutdown_args *a)
 	/* Such a client would repeat the request on another node. */
 	if (!a->has_node && http_req_header(r->http, "x-tally-failover").p)
 		return request_fail(r, TALLY_EINVAL,
-		    "the client has the addresses of several nodes; to stop "
-		    "the one that it uses now, add --node %s",
+		    "the client has the addresses of several nodes; "
+		    "to stop the one that it uses now, add --node %s",
 		    name);
 	id = v.id;
 	err = a->has_node ? host_find_member(h, a->node, &id, &r->msg) : 0;
@@ -162,10 +162,9 @@ static int reply_collected(struct request *r, const struct collection *c)
 
 	if (err == TALLY_EBUSY)
 		return request_fail(r, err,
-		    "chunks are not collected while a backup or the archive "
-		    "reads them, or while the files named by an alarm "
-		    "lost_writes or repaired may need them; see `tally "
-		    "status`, and try again later");
+		    "chunks are not collected while a backup or the archive reads them, "
+		    "or while the files named by an alarm lost_writes or repaired may need them; "
+		    "see `tally status`, and try again later");
 	if (err == TALLY_EAGAIN)
 		return request_fail(r, err, "chunks are not collected %s",
 		    blob_outage(r->host->parts.blob) == BLOB_BUCKET_FAILING
@@ -229,9 +228,8 @@ static int reply_truncated(struct request *r, const struct truncation *t)
 {
 	if (t->err)
 		return request_fail(r, t->err,
-		    "cannot take a snapshot during a snapshot transfer, a "
-		    "membership change or another truncation, or on a full or "
-		    "slow disk; try again later");
+		    "cannot take a snapshot during a snapshot transfer, a membership change or another truncation, "
+		    "or on a full or slow disk; try again later");
 	json_u64(reply_begin(r), "first_index", t->first_index);
 	json_u64(&r->json, "last_index", t->last_index);
 	(void)request_fail(r, 0,
@@ -278,8 +276,7 @@ static int find_replicated(struct request *r, uint64_t *index)
 		    m->lag_entries > NODE_TRAILING_MIN)
 			return request_fail(r, TALLY_EMEMBER,
 			    "member %s is %s and still needs %" PRIu64
-			    " log entries; wait until it has caught up, or use "
-			    "--force to make it fetch a snapshot",
+			    " log entries; wait until it has caught up, or use --force to make it fetch a snapshot",
 			    m->name, peer_state_name(m->state), m->lag_entries);
 		*index = MIN(*index, m->match_index);
 	}

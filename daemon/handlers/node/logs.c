@@ -167,8 +167,7 @@ int handle_logs(struct request *r, const struct logs_args *a)
 		g->level = tally_log_level_find(tally_bytes_str(a->level));
 	if (g->level < 0)
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"level\" must be debug, info, warning, error or "
-		    "critical");
+		    "argument \"level\" must be debug, info, warning, error or critical");
 	if (!a->has_from && !g->level)
 		g->max = MIN(g->max, (g->lines + 1) * AUDIT_LINE_MAX);
 	if (a->name == LOG_AUDIT)

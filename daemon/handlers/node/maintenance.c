@@ -62,8 +62,7 @@ static void describe_scrub(
 	json_u64(out, "lost_history_chunks", s.chunks.lost_past);
 	if (s.err == TALLY_ECORRUPT && alarm_get(ALARM_CORRUPT, reason))
 		(void)tally_fail(&p->message, 0,
-		    "%s; the last resort is to stop tallyd and run `tally "
-		    "recover -D %s`",
+		    "%s; the last resort is to stop tallyd and run `tally recover -D %s`",
 		    reason, h->opts.conf->data_dir);
 	else if (s.err)
 		(void)tally_fail(&p->message, 0, "the scrub failed: %s",
@@ -71,8 +70,8 @@ static void describe_scrub(
 	else if (lost)
 		(void)tally_fail(&p->message, 0,
 		    "%" PRIu64
-		    " chunks are corrupt or missing, and no reachable "
-		    "member has them; `tally blob lost` lists the blobs",
+		    " chunks are corrupt or missing, and no reachable member has them; "
+		    "`tally blob lost` lists the blobs",
 		    lost);
 	else if (finding && *finding)
 		p->err = tally_fail(&p->message, TALLY_ECORRUPT,
@@ -96,13 +95,12 @@ static const char *compact_reason(
 	switch (err) {
 	case TALLY_EFULL:
 		(void)tally_fail(buf, err,
-		    "a copy of the live data does not fit on its disk, where "
-		    "%" PRIu64 " MiB must be free; free space%s",
+		    "a copy of the live data does not fit on its disk, where %" PRIu64
+		    " MiB must be free; free space%s",
 		    /* Include the slack of the copy. */
 		    (apply_view(h->parts.apply).live_bytes >> 20) + 2,
 		    apply_history(h->parts.apply).bytes >> 20
-			? ", or shrink the history with `tally history purge "
-			  "PATH` or `tally history limits --bytes SIZE`"
+			? ", or shrink the history with `tally history purge PATH` or `tally history limits --bytes SIZE`"
 			: " outside the store");
 		return buf->text;
 	case TALLY_ENOMEM:
@@ -112,12 +110,10 @@ static const char *compact_reason(
 		    store_map_bytes(h->opts.store) >> 20);
 		return buf->text;
 	case TALLY_EBUSY:
-		return "another compaction, a backup or a snapshot transfer is "
-		       "running; try again";
+		return "another compaction, a backup or a snapshot transfer is running; try again";
 	case TALLY_EAGAIN:
 	case TALLY_EUNKNOWN:
-		return "it is unreachable or could not write the copy; check "
-		       "its log";
+		return "it is unreachable or could not write the copy; check its log";
 	case TALLY_ECORRUPT:
 		return "its store is corrupt; see `tally doctor`";
 	default:

@@ -121,8 +121,7 @@ int handle_config(struct request *r)
 {
 	if (!request_sees_tenants(r))
 		return request_fail(r, TALLY_EPERM,
-		    "the configuration is shown only to an API key with the "
-		    "role admin");
+		    "the configuration is shown only to an API key with the role admin");
 	conf_render_json(r->host->opts.conf, &r->out);
 	tally_buf_str(&r->out, "\n");
 	return reply_json(r);
@@ -183,17 +182,17 @@ static void put_breaker_metrics(struct tally_buf *out)
 {
 	struct breaker_view v[BREAKER_SERVICES];
 
-	tally_buf_str(out, "# HELP tally_breaker_open 1 unless the circuit "
-			   "breaker of an external service is closed.\n"
-			   "# TYPE tally_breaker_open gauge\n");
+	tally_buf_str(out,
+	    "# HELP tally_breaker_open 1 unless the circuit breaker of an external service is closed.\n"
+	    "# TYPE tally_breaker_open gauge\n");
 	for (enum breaker_service s = 0; s < BREAKER_SERVICES; s++) {
 		breaker_view(s, &v[s]);
 		tally_buf_printf(out, "tally_breaker_open{service=\"%s\"} %d\n",
 		    breaker_service_name(s), v[s].state != BREAKER_CLOSED);
 	}
-	tally_buf_str(out, "# HELP tally_breaker_requests_total Requests to an "
-			   "external service, by result.\n"
-			   "# TYPE tally_breaker_requests_total counter\n");
+	tally_buf_str(out,
+	    "# HELP tally_breaker_requests_total Requests to an external service, by result.\n"
+	    "# TYPE tally_breaker_requests_total counter\n");
 	for (enum breaker_service s = 0; s < BREAKER_SERVICES; s++) {
 		static const char *const results[] = {
 		    "ok", "failed", "refused"};

@@ -272,8 +272,7 @@ int handle_watch_progress(
 
 	if (!s || !is_same_client(&s->request->client, &r->client))
 		return request_fail(r, TALLY_ENOTFOUND,
-		    "this client has no watch with that feed number on this "
-		    "node; open the watch again");
+		    "this client has no watch with that feed number on this node; open the watch again");
 	s->awaited = feed_catch_up(&s->feed);
 	s->is_progress_due = !s->awaited;
 	json_u64(reply_begin(r), "revision", s->awaited);
@@ -318,8 +317,8 @@ static int check_capacity(struct request *r)
 		max -= max / 4;
 	if (streams_of(r)->count >= max)
 		return request_fail(r, TALLY_EBUSY,
-		    "%u watches and subscriptions are already open; use "
-		    "another node, or raise sessions.max_connections",
+		    "%u watches and subscriptions are already open; "
+		    "use another node, or raise sessions.max_connections",
 		    streams_of(r)->count);
 	if (request_hold(r, SHARE_STREAMS, 1, max))
 		return request_fail(r, TALLY_EBUSY,

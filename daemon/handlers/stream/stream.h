@@ -55,8 +55,8 @@ struct stream {
  * request_check_following does. */
 int stream_begin(
     struct stream *s, struct request *r, uint64_t progress_ms) TALLY_MUST_CHECK;
-/* End the streams of r's tenant that have these ops, and return their number.
- */
+/* End the streams of r's tenant that have these ops,
+ * and return their number. */
 uint64_t stream_end_all(struct request *r, const struct stream_ops *ops);
 /* Append the line that tells the client why a JSON stream ends. */
 void stream_put_ended(struct stream *s, const char *reason);

@@ -52,8 +52,7 @@ static int fill(struct stream *s)
 		return end_with(s, "the topic's mode does not permit reading");
 	if (r->view.scope.ended > sub->start_revision)
 		return end_with(s,
-		    "all subscribers of this tenant were "
-		    "disconnected (events/shake); subscribe again");
+		    "all subscribers of this tenant were disconnected (events/shake); subscribe again");
 	if (!err)
 		err = event_find_topic(r, 0, &topic);
 	if (!err && sub->sequence && sub->sequence < topic.begin) {
@@ -62,8 +61,7 @@ static int fill(struct stream *s)
 		json_u64(&r->json, "sequence", sub->sequence);
 		json_u64(&r->json, "oldest", topic.begin);
 		json_str(&r->json, "error",
-		    "the events between these sequence numbers are no longer "
-		    "retained");
+		    "the events between these sequence numbers are no longer retained");
 		(void)json_finish_line(&r->json);
 		sub->sequence = topic.begin;
 	}
@@ -132,8 +130,7 @@ static int reply_disconnected(struct request *r, uint64_t n)
 static int refuse_user(struct request *r)
 {
 	return request_fail(r, TALLY_EPERM,
-	    "an ordinary user may not disconnect other users' subscriptions; "
-	    "run this as root");
+	    "an ordinary user may not disconnect other users' subscriptions; run this as root");
 }
 
 int handle_disconnect_local(struct request *r)

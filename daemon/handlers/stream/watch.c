@@ -110,8 +110,8 @@ static int check_past_modes(
 }
 
 /* The caller must be able to reach the entry, to list every directory whose
- * names the prefix does not already spell out, and to read it if it is a file.
- */
+ * names the prefix does not already spell out,
+ * and to read it if it is a file. */
 static bool modes_allow(
     const struct watch *w, struct tally_bytes path, uint64_t revision)
 {
@@ -179,8 +179,7 @@ static void put_event(struct stream *s, const struct tally_event *e)
 		json_u64(w, "revision", e->revision);
 		json_u64(w, "oldest", e->version);
 		json_str(w, "error",
-		    "the changes after this revision are no longer retained; "
-		    "read the state again");
+		    "the changes after this revision are no longer retained; read the state again");
 	} else {
 		json_u64(w, "revision", e->revision);
 		json_str(
@@ -339,10 +338,9 @@ static int check_start(struct request *r, uint64_t from)
 		    r->view.txn, from, &oldest, on_first_change, NULL);
 	if (err == TALLY_ERANGE)
 		return request_fail(r, err,
-		    "the changes after revision %" PRIu64 " are no longer "
-		    "retained (the oldest is %" PRIu64
-		    "); read the state again "
-		    "and watch from its revision",
+		    "the changes after revision %" PRIu64
+		    " are no longer retained (the oldest is %" PRIu64
+		    "); read the state again and watch from its revision",
 		    from, oldest);
 	return err == TALLY_EINTR ? 0 : err;
 }
@@ -364,8 +362,7 @@ int handle_watch(struct request *r, const struct watch_args *a)
 	if (!err && a->early && r->headers.accepts_raw &&
 	    request_checks_modes(r))
 		err = request_fail(r, TALLY_ENOTSUP,
-		    "an ordinary user's mount cannot cache, because file modes "
-		    "may hide changes from it");
+		    "an ordinary user's mount cannot cache, because file modes may hide changes from it");
 	if (!err)
 		err = request_access_prefix(r, a->prefix);
 	if (err)

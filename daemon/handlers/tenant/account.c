@@ -86,8 +86,7 @@ int account_check_tenant(struct request *r, struct tally_bytes tenant)
 	if (!r->headers.tenant.p || tally_bytes_eq(r->headers.tenant, tenant))
 		return 0;
 	return request_fail(r, TALLY_EINVAL,
-	    "the arguments select tenant \"%.*s\", which conflicts with "
-	    "X-Tally-Tenant",
+	    "the arguments select tenant \"%.*s\", which conflicts with X-Tally-Tenant",
 	    (int)tenant.len, (const char *)tenant.p);
 }
 

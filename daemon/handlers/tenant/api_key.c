@@ -122,8 +122,8 @@ static int check_key_count(struct request *r)
 	if (err != TALLY_EQUOTA)
 		return err;
 	return request_fail(r, err,
-	    "this tenant has %d API keys, including those revoked within 30 "
-	    "days; only the cluster's administrator can create more",
+	    "this tenant has %d API keys, including those revoked within 30 days; "
+	    "only the cluster's administrator can create more",
 	    TENANT_KEYS_MAX);
 }
 
@@ -139,12 +139,10 @@ static int parse_owner(
 	if (!args_parse_u64(user, 10, &uid) || uid >= UINT32_MAX ||
 	    !args_parse_u64(group, 10, &gid) || gid >= UINT32_MAX)
 		return request_fail(r, TALLY_EINVAL,
-		    "\"owner\" must be UID or UID:GID, in numbers; `tally key "
-		    "create` also accepts names");
+		    "\"owner\" must be UID or UID:GID, in numbers; `tally key create` also accepts names");
 	if (uid == 0)
 		return request_fail(r, TALLY_EINVAL,
-		    "root as the \"owner\" would not limit the API key; name "
-		    "another user, or omit it");
+		    "root as the \"owner\" would not limit the API key; name another user, or omit it");
 	k->owner_uid = (uint32_t)uid;
 	k->owner_gid = (uint32_t)gid;
 	return 0;
@@ -159,19 +157,18 @@ static int check_rights(struct request *r, const struct apikey_record *k)
 
 	if (k->role == APIKEY_ADMIN)
 		return request_fail(r, TALLY_EINVAL,
-		    "the limits of \"%s\" cannot hold for an administrator, "
-		    "who "
-		    "can create other API keys; choose another role",
+		    "the limits of \"%s\" cannot hold for an administrator, who can create other API keys; "
+		    "choose another role",
 		    name);
 	if (k->backs_up && is_confined)
 		return request_fail(r, TALLY_EINVAL,
-		    "backups cover all tenants and paths, so \"backups\" needs "
-		    "an API key of the tenant \"default\" without a prefix");
+		    "backups cover all tenants and paths, "
+		    "so \"backups\" needs an API key of the tenant \"default\" without a prefix");
 	if (k->backs_up && k->owner_uid && k->role != APIKEY_READONLY)
 		return request_fail(r, TALLY_EINVAL,
-		    "an API key that can both write and take backups could "
-		    "infer other users' data from their sizes, despite its "
-		    "\"owner\"; create a separate, read-only key for backups");
+		    "an API key that can both write and take backups could infer other users' data from their sizes, "
+		    "despite its \"owner\"; "
+		    "create a separate, read-only key for backups");
 	return 0;
 }
 
@@ -187,8 +184,7 @@ int handle_key_create(struct request *r, const struct key_create_args *a)
 
 	if (a->has_allow && !net_list_ok(a->allow))
 		return request_fail(r, TALLY_EINVAL,
-		    "\"allow\" must be a list of addresses or ranges such as "
-		    "\"10.0.0.0/8\"");
+		    "\"allow\" must be a list of addresses or ranges such as \"10.0.0.0/8\"");
 	if (!is_path_prefix(a->prefix))
 		return request_fail(r, TALLY_EINVAL,
 		    "\"prefix\" must be the beginning of a relative path");
@@ -209,8 +205,7 @@ static int check_root_key(struct request *r, int err)
 
 	if (!c->has_key || !key_id_eq(c->key, c->root_key))
 		return request_fail(r, err,
-		    "%s must be called with an API key that is not itself an "
-		    "alias (Authorization: Bearer KEY)",
+		    "%s must be called with an API key that is not itself an alias (Authorization: Bearer KEY)",
 		    r->op->name);
 	if (c->names_caller)
 		return request_fail(r, TALLY_EPERM,

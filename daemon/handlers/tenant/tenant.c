@@ -169,8 +169,8 @@ static void finish(struct deletion *d, int err)
 	list_del(&d->node);
 	request_finish(d->request,
 	    err ? request_fail(d->request, err,
-		      "the deletion has begun, but was interrupted (%s); the "
-		      "leader continues it, see `tally tenant list`",
+		      "the deletion has begun, but was interrupted (%s); "
+		      "the leader continues it, see `tally tenant list`",
 		      tally_err_text(err))
 		: reply_deletion(d, false));
 }
@@ -331,8 +331,7 @@ int handle_tenant_delete(struct request *r, const struct tenant_delete_args *a)
 
 	if (tally_tenant_is_default(a->tenant))
 		return request_fail(r, TALLY_EINVAL,
-		    "the default tenant cannot be deleted; `tally clear "
-		    "default` empties it");
+		    "the default tenant cannot be deleted; `tally clear default` empties it");
 	if (!err && !tenant.id)
 		err = request_fail(r, TALLY_ENOTENANT,
 		    "there is no tenant \"%.*s\"; see `tally tenant list`",

@@ -26,8 +26,8 @@ enum {
 	/* An open transaction prevents the reuse of pages, so a client that
 	 * stops reading is disconnected. */
 	STALL_MS = 300000,
-	/* A mirror repeats its fetch, so it yields much sooner to other dumps.
-	 */
+	/* A mirror repeats its fetch, so it yields much sooner
+	 * to other dumps. */
 	FETCH_STALL_MS = 5000,
 	/* Nor may a tenant prevent it indefinitely by reading slowly. */
 	CONFINED_MAX_MS = 900000,
@@ -482,13 +482,11 @@ static int check_arguments(struct request *r, const struct dump_args *a)
 
 	if (r->space == TALLY_SPACE_EVENTS || (a->has_only && has_space))
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"space\" must be keys, cache or blobs, and "
-		    "conflicts with \"only\"");
+		    "argument \"space\" must be keys, cache or blobs, and conflicts with \"only\"");
 	if (a->base &&
 	    ((!a->has_only && !has_space) || r->args.common.has_point))
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"base\" requires \"only\", and conflicts with "
-		    "\"point\"");
+		    "argument \"base\" requires \"only\", and conflicts with \"point\"");
 	if (a->no_values && !a->base)
 		return request_reject(r, "no_values", "\"base\"");
 	return 0;

@@ -52,8 +52,7 @@ static int put_chunk_list(struct request *r, struct load *l,
 		    "the blob exceeds max_blob_size (%" PRIu64 ")", size_max);
 	if (record->chunks.len != blob_chunks(record->size) * BLOB_HASH_LEN)
 		return request_fail(r, TALLY_EINVAL,
-		    "\"chunks\" must have one %d-byte hash for each 4 MiB of "
-		    "\"size\"",
+		    "\"chunks\" must have one %d-byte hash for each 4 MiB of \"size\"",
 		    BLOB_HASH_LEN);
 	/* Otherwise the claim checks the grants. */
 	if (!l->is_preview && !transfer_checks_chunks(r) &&
@@ -152,8 +151,7 @@ static int check_record(struct request *r, const struct dump_record *record)
 		    "give \"ttl_ms\" instead of \"expires_at_ms\"");
 	if (record->kind == TALLY_KIND_FILE && record->value.len > value_max)
 		return request_fail(r, TALLY_ETOOBIG,
-		    "the value exceeds max_value_size (%zu); store it as a "
-		    "blob",
+		    "the value exceeds max_value_size (%zu); store it as a blob",
 		    value_max);
 	if (tally_kind_is_device(record->kind) &&
 	    r->client.caller.flags &
@@ -179,8 +177,7 @@ static int add_record(
 	l->cost += dump_load_cost(record);
 	if (l->cost > CMD_TXN_MAX)
 		return request_fail(r, TALLY_ETOOBIG,
-		    "too many entries or extended attributes for one "
-		    "transaction of %d steps",
+		    "too many entries or extended attributes for one transaction of %d steps",
 		    CMD_TXN_MAX);
 	if (c->caller.flags & CMD_CALLER_UNPRIVILEGED) {
 		l->ignored_owners |=
@@ -361,9 +358,8 @@ static int check_item(
 		    r, TALLY_EINVAL, "this step takes only removals");
 	if (!can_apply(record))
 		return request_fail(r, TALLY_EINVAL,
-		    "an entry must be a file, directory or symbolic link, with "
-		    "at most a mode, and both uid and gid; a file cannot have "
-		    "set-ID bits");
+		    "an entry must be a file, directory or symbolic link, with at most a mode, and both uid and gid; "
+		    "a file cannot have set-ID bits");
 	if (owner && r->client.caller.flags & CMD_CALLER_UNPRIVILEGED)
 		return request_fail(r, TALLY_EPERM,
 		    "only root or an API key without an owner may set owners");
@@ -518,8 +514,7 @@ int handle_apply(struct request *r, const struct apply_args *a)
 	if (a->dry_run &&
 	    (l->cmd.type != CMD_TREE_COMMIT || a->has_stage || a->parts))
 		return request_fail(r, TALLY_EINVAL,
-		    "a dry run is one request, without \"step\", \"stage\" or "
-		    "\"parts\"");
+		    "a dry run is one request, without \"step\", \"stage\" or \"parts\"");
 	if (l->cmd.type != CMD_TREE_COMMIT && !a->has_stage)
 		return request_fail(
 		    r, TALLY_EINVAL, "this step requires \"stage\"");
@@ -529,7 +524,6 @@ int handle_apply(struct request *r, const struct apply_args *a)
 	if (l->cmd.type == CMD_TREE_COMMIT && !is_unconditional &&
 	    !parse_expect(l, a))
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"expect\" must be the digest from the end of a "
-		    "base");
+		    "argument \"expect\" must be the digest from the end of a base");
 	return submit(r, l, a->records);
 }

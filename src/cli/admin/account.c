@@ -73,8 +73,7 @@ static int limits_parse(const struct cli *c, struct tally_buf *out)
 		if (k == COUNT(limits) || !*equals ||
 		    !limits[k].parse(equals + 1, &n))
 			return cli_misuse(c, word,
-			    "expected NAME=NUMBER, with a name that 'tally "
-			    "limits' lists");
+			    "expected NAME=NUMBER, with a name that 'tally limits' lists");
 		if (is_given[k])
 			return cli_misuse(
 			    c, word, "this limit is given more than once");
@@ -131,8 +130,7 @@ int cli_clear(struct cli *c)
 
 	if (!c->given[CLI_YES])
 		return cli_misuse(c, c->subject,
-		    "this deletes all of the tenant's data; add --yes to "
-		    "confirm");
+		    "this deletes all of the tenant's data; add --yes to confirm");
 	if (c->given[CLI_JSON])
 		return cli_execute(c);
 	c->subject = tenant = tally_strdup(call_get(&c->call, "tenant"));
@@ -185,15 +183,13 @@ int cli_key_create(struct cli *c)
 		status = cli_execute(c);
 	if (!status && owner && !prefix)
 		(void)fputs(
-		    "tally: note: without --prefix, the key writes only where "
-		    "the modes allow its owner; give it a directory with "
-		    "`tally mkdir DIR` and `tally chown USER DIR`\n",
+		    "tally: note: without --prefix, the key writes only where the modes allow its owner; "
+		    "give it a directory with `tally mkdir DIR` and `tally chown USER DIR`\n",
 		    stderr);
 	if (!status && prefix && *prefix && prefix[strlen(prefix) - 1] != '/')
 		(void)fprintf(stderr,
-		    "tally: warning: the prefix does not end in a slash, so "
-		    "the "
-		    "API key also reaches names such as \"%s2\"\n",
+		    "tally: warning: the prefix does not end in a slash, "
+		    "so the API key also reaches names such as \"%s2\"\n",
 		    prefix);
 	return status;
 }
@@ -256,8 +252,8 @@ void cli_print_key_usage(const cJSON *json)
 	if (cJSON_GetArraySize(cJSON_GetObjectItem(json, "keys")))
 		cli_print_rows(json);
 	else
-		(void)fputs("tally: no API key has been used on this node "
-			    "since it started\n",
+		(void)fputs(
+		    "tally: no API key has been used on this node since it started\n",
 		    stderr);
 }
 
@@ -355,12 +351,11 @@ static int run_by_name(struct cli *c, const struct op *op, const char *name)
 	/* "key delete all" could be meant for the stored keys. */
 	if (is_all && strcmp(c->verb, "revoke") != 0)
 		return cli_misuse(c, NULL,
-		    "to revoke every API key, use `tally key revoke all`; to "
-		    "delete stored keys, use `tally delete -r`");
+		    "to revoke every API key, use `tally key revoke all`; "
+		    "to delete stored keys, use `tally delete -r`");
 	if (is_all && c->given[CLI_TENANT])
 		return cli_misuse(c, NULL,
-		    "--tenant applies only to the name of an API key, not to "
-		    "all");
+		    "--tenant applies only to the name of an API key, not to all");
 	tally_buf_init(&m.list, SIZE_MAX);
 	status = match_keys(c, name, NULL, &m);
 	if (!status && !m.count && !strcmp(op->name, "key_show"))
@@ -394,10 +389,10 @@ int cli_key_command(struct cli *c)
 	if (tally_has_secret(operand) ||
 	    (strlen(operand) == KEY_ID_DIGITS &&
 		strspn(operand, "0123456789abcdefABCDEF") == KEY_ID_DIGITS))
-		return c->given[CLI_TENANT] ? cli_misuse(c, NULL,
-						  "--tenant applies only to "
-						  "the name of an API key")
-					    : cli_execute(c);
+		return c->given[CLI_TENANT]
+			   ? cli_misuse(c, NULL,
+				 "--tenant applies only to the name of an API key")
+			   : cli_execute(c);
 	name = tally_strdup(operand);
 	status = run_by_name(c, op, name);
 	free(name);

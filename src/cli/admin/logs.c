@@ -124,8 +124,8 @@ static int follow(struct cli *c, struct log_page *page)
 			continue;
 		status = print_page(c, page);
 		if (!status && page->start != from)
-			(void)fputs("tally: lines may be missing: the node has "
-				    "restarted or has discarded them\n",
+			(void)fputs(
+			    "tally: lines may be missing: the node has restarted or has discarded them\n",
 			    stderr);
 	}
 	return status;

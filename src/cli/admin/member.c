@@ -40,8 +40,8 @@ void cli_print_members(const cJSON *json)
 	}
 	columns_end(&t);
 	if (cJSON_GetArraySize(members) == 0)
-		(void)puts("  no members known yet: the node is starting or "
-			   "joining; see `tally health`");
+		(void)puts(
+		    "  no members known yet: the node is starting or joining; see `tally health`");
 }
 
 void cli_print_cluster_state(const cJSON *json)
@@ -49,15 +49,12 @@ void cli_print_cluster_state(const cJSON *json)
 	(void)putchar('\n');
 	cli_print_members(json);
 	if (!cli_leader(json))
-		(void)puts("\nThere is no leader, so nothing can be written. A "
-			   "majority of the voters must\n"
-			   "be able to reach each other: start the unreachable "
-			   "ones, or repair the network.\n"
-			   "If they are permanently lost, see `tally help "
-			   "recover`. A node whose log\n"
-			   "reports a different cluster ID, as it does after a "
-			   "recovery elsewhere, needs\n"
-			   "an empty data directory and --join.");
+		(void)puts(
+		    "\nThere is no leader, so nothing can be written. A majority of the voters must\n"
+		    "be able to reach each other: start the unreachable ones, or repair the network.\n"
+		    "If they are permanently lost, see `tally help recover`. A node whose log\n"
+		    "reports a different cluster ID, as it does after a recovery elsewhere, needs\n"
+		    "an empty data directory and --join.");
 }
 
 static void print_cluster(const cJSON *json)

@@ -151,8 +151,8 @@ static void print_figures(const cJSON *json)
 	else if (!*leader)
 		leader = cli_leader(json);
 	(void)printf("leader    %s\n", leader);
-	(void)printf("cluster   %s of %s voters healthy, tolerates %.0f "
-		     "failure%s, lag up to %s\n",
+	(void)printf(
+	    "cluster   %s of %s voters healthy, tolerates %.0f failure%s, lag up to %s\n",
 	    cli_field(json, "healthy_voters"), cli_field(json, "voters"),
 	    tolerated, tolerated == 1 ? "" : "s",
 	    units_ms(cli_number(json, "max_lag_ms")).text);

@@ -115,9 +115,9 @@ static void bundle_describe(struct bundle *b)
 	struct utsname system;
 
 	tally_buf_printf(&b->readme,
-	    "This TallyFS support bundle describes one node. It contains no "
-	    "stored values,\nAPI keys or secrets. It may contain addresses and "
-	    "the names of hosts, tenants\nand keys.\n\n"
+	    "This TallyFS support bundle describes one node. It contains no stored values,\n"
+	    "API keys or secrets. It may contain addresses and the names of hosts, tenants\n"
+	    "and keys.\n\n"
 	    "client: tally " PACKAGE_VERSION "\nsource: %s\n",
 	    tally_source(b->cli->t));
 	if (uname(&system) == 0)

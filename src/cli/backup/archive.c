@@ -20,8 +20,7 @@ int cli_archive_status(struct cli *c)
 	c->given[CLI_ARCHIVE] = NULL;
 	if (c->given[CLI_FROM_FILE] || c->n_args)
 		return cli_misuse(c, "--archive",
-		    "a location has no progress to show; omit --archive to see "
-		    "what it can restore");
+		    "a location has no progress to show; omit --archive to see what it can restore");
 	status = cli_run_as(c, "archive_status", 0, NULL);
 	return !status && cli_state_is(c, "failing") ? CLI_REFUSED : status;
 }
@@ -57,9 +56,8 @@ static int check_bases(struct cli_location *l, bool is_strict)
 		    "%s", unread->error.text);
 	if (unread)
 		(void)fprintf(stderr,
-		    "tally: warning: skipping the base %s (`tally backup "
-		    "status` shows whether it is superseded, and how to delete "
-		    "it): %s\n",
+		    "tally: warning: skipping the base %s (`tally backup status` shows whether it is superseded, "
+		    "and how to delete it): %s\n",
 		    unread->id, unread->error.text);
 	if (has_base)
 		return 0;
@@ -81,9 +79,8 @@ static int use_daemon_server(struct cli_location *l)
 	if (node->lends_credentials &&
 	    strcmp(endpoint, node->endpoint ? node->endpoint : "") != 0)
 		return cli_fail(l->cli, NULL, TALLY_EPERM,
-		    "the daemon uses another S3 server than this host's "
-		    "settings; set AWS_ACCESS_KEY_ID and "
-		    "AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, for that server");
+		    "the daemon uses another S3 server than this host's settings; "
+		    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, for that server");
 	l->options.opts.store.endpoint = endpoint;
 	return CLI_DONE;
 }
@@ -132,8 +129,7 @@ static int inventory_archive(struct cli_location *l, bool is_strict)
 		return status;
 	if (!from)
 		return cli_fail(c, NULL, TALLY_ENOTSUP,
-		    "the daemon has no archive; set archive.enabled, or give "
-		    "--from");
+		    "the daemon has no archive; set archive.enabled, or give --from");
 	err = cli_location_open(l, from, false);
 	if (!err)
 		err = inventory_list_run(
@@ -451,8 +447,7 @@ static int check_one_cluster(struct cli_location *l)
 		if (cluster &&
 		    memcmp(cluster, t->id.cluster, STORE_CLUSTER_ID_LEN) != 0)
 			return tally_fail(&l->msg, TALLY_EINVAL,
-			    "the archive holds several clusters, including %s "
-			    "and %s; choose one with --cluster",
+			    "the archive holds several clusters, including %s and %s; choose one with --cluster",
 			    repo_cluster_hex(cluster).s,
 			    repo_cluster_hex(t->id.cluster).s);
 		cluster = t->id.cluster;

@@ -156,8 +156,7 @@ static void print_backups(const cJSON *json, bool is_long)
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "unreachable"))
 	{
 		(void)fprintf(stderr,
-		    "tally: warning: the backups on %s are not listed, because "
-		    "it is unreachable\n",
+		    "tally: warning: the backups on %s are not listed, because it is unreachable\n",
 		    cJSON_IsString(b) ? b->valuestring : "");
 	}
 	cli_print_warning(json, "latest_error");

@@ -41,16 +41,16 @@ static void print_prune(const cJSON *t, const cJSON *location, const char *own)
 	struct tally_buf word = tally_buf(SIZE_MAX);
 
 	if (is_on_another_member(location, own)) {
-		(void)printf("      its %s bytes never expire; `tally backup "
-			     "status` on %s shows how to delete them\n",
+		(void)printf(
+		    "      its %s bytes never expire; `tally backup status` on %s shows how to delete them\n",
 		    cli_field(t, "bytes"), cli_field(location, "location"));
 		return;
 	}
 	tally_shell_word(&word,
 	    tally_bytes_str(*path ? path : cli_field(location, "location")));
-	(void)printf("      its %s bytes never expire; to delete them, run "
-		     "this and add --yes:\n"
-		     "      tally backup prune --from %.*s --timeline %s\n",
+	(void)printf(
+	    "      its %s bytes never expire; to delete them, run this and add --yes:\n"
+	    "      tally backup prune --from %.*s --timeline %s\n",
 	    cli_field(t, "bytes"), (int)word.len, (const char *)word.p,
 	    cli_field(t, "timeline_id"));
 	tally_buf_fini(&word);
@@ -72,10 +72,9 @@ static void print_timeline(
 	    cli_flag(t, "readable") ? "" : obstacle, cli_field(t, "backups"),
 	    cli_field(t, "bases"), cli_field(t, "time"));
 	if (is_plaintext)
-		(void)printf("      the key cannot authenticate it; if you "
-			     "trust it, set backup.allow_plaintext,\n"
-			     "      or add this to a command with --from: "
-			     "--timeline %s --allow-plaintext\n",
+		(void)printf(
+		    "      the key cannot authenticate it; if you trust it, set backup.allow_plaintext,\n"
+		    "      or add this to a command with --from: --timeline %s --allow-plaintext\n",
 		    cli_field(t, "timeline_id"));
 	if (cJSON_HasObjectItem(t, "bytes"))
 		print_prune(t, location, own);
@@ -305,8 +304,7 @@ int cli_backup_status(struct cli *c)
 	err = cli_request(c, NULL);
 	if (err == TALLY_ECONN && use_settings(c)) {
 		(void)fprintf(stderr,
-		    "tally: warning: %s; using the locations in its "
-		    "settings\n",
+		    "tally: warning: %s; using the locations in its settings\n",
 		    c->response.error.text);
 		return cli_location_run(c, describe);
 	}
@@ -350,8 +348,8 @@ static int check_obsolete(struct cli_location *l, const char *cluster)
 		return CLI_DONE;
 	return cli_location_status(
 	    l, tally_fail(&l->msg, TALLY_EINVAL,
-		   "cluster %s is running, so it is not obsolete; use `tally "
-		   "backup delete`, or the retention settings",
+		   "cluster %s is running, so it is not obsolete; "
+		   "use `tally backup delete`, or the retention settings",
 		   cluster));
 }
 
@@ -374,8 +372,7 @@ void cli_print_pruned(const cJSON *json)
 	(void)puts(
 	    *timeline
 		? "add --yes to delete them"
-		: "make sure that this cluster no longer runs anywhere, and "
-		  "add --yes to delete them");
+		: "make sure that this cluster no longer runs anywhere, and add --yes to delete them");
 }
 
 static struct holdings count_holdings(const struct cli_location *l)
@@ -418,16 +415,14 @@ static int check_inactive(struct cli_location *l, const struct holdings *h)
 	if (h->age_s < OBSOLETE_AFTER_S)
 		return tally_fail(&l->msg, TALLY_EPRECOND,
 		    "cluster %s wrote here %s ago, so it may still be running; "
-		    "stop it and wait %d minutes, or add --force if it has "
-		    "stopped permanently",
+		    "stop it and wait %d minutes, or add --force if it has stopped permanently",
 		    repo_cluster_hex(l->cluster).s,
 		    tally_duration_format((double)MAX(h->age_s, 0)).text,
 		    OBSOLETE_AFTER_S / 60);
 	if (h->lacks_key)
 		return tally_fail(&l->msg, TALLY_EPRECOND,
-		    "the archive of cluster %s cannot be read, so it may still "
-		    "be in use; give its encryption key, or add --force if the "
-		    "cluster has stopped permanently",
+		    "the archive of cluster %s cannot be read, so it may still be in use; "
+		    "give its encryption key, or add --force if the cluster has stopped permanently",
 		    repo_cluster_hex(l->cluster).s);
 	return 0;
 }
@@ -496,8 +491,7 @@ static int find_timeline(struct cli_location *l, struct timeline_summary *out)
 	}
 	return err ? err
 		   : tally_fail(&l->msg, TALLY_ENOTFOUND,
-			 "it is not in this location; see `tally backup "
-			 "status`");
+			 "it is not in this location; see `tally backup status`");
 }
 
 /* This writes nothing, so it works on a full disk. */
@@ -514,10 +508,8 @@ static int prune_timeline(struct cli_location *l)
 	    timeline_id_eq(
 		&catalog_live(&site->catalog, s.id.cluster)->timeline, &s.id))
 		err = tally_fail(&l->msg, TALLY_EPRECOND,
-		    "no later timeline has a backup or a base here, so this "
-		    "may "
-		    "be the cluster's newest state; add --force to delete it "
-		    "nevertheless");
+		    "no later timeline has a backup or a base here, so this may be the cluster's newest state; "
+		    "add --force to delete it nevertheless");
 	if (err)
 		return cli_location_status(l, err);
 	cli_document_begin(&w);
@@ -539,8 +531,7 @@ int cli_backup_prune(struct cli *c)
 	if (!c->given[CLI_FROM_FILE] ||
 	    (!c->given[CLI_CLUSTER] && !c->given[CLI_TIMELINE]))
 		return cli_misuse(c, c->cmd->name,
-		    "--from and either --cluster or --timeline are required; "
-		    "`tally backup status` lists them");
+		    "--from and either --cluster or --timeline are required; `tally backup status` lists them");
 	return cli_location_run(
 	    c, c->given[CLI_TIMELINE] ? prune_timeline : prune);
 }

@@ -47,14 +47,12 @@ int cli_location_open(
 
 	if (cli_location_is_file(from))
 		return tally_fail(&l->msg, TALLY_EINVAL,
-		    "%s is a file; use `tally backup show --from`, `backup "
-		    "verify --from` or `restore --from`",
+		    "%s is a file; use `tally backup show --from`, `backup verify --from` or `restore --from`",
 		    from);
 	err = repo_source_open(from, &l->options.opts, s, &l->msg);
 	if (!err && *s->name && !allows_backup)
 		return tally_fail(&l->msg, TALLY_EINVAL,
-		    "%s is not a location; give the directory or s3:// URL "
-		    "that holds the backups",
+		    "%s is not a location; give the directory or s3:// URL that holds the backups",
 		    from);
 	if (!err)
 		err = cli_repo_cluster(

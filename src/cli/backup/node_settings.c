@@ -120,8 +120,7 @@ static int add_file(struct variables *v, const char *dir, const char *name,
 	/* That user would choose the files and servers that root uses. */
 	if (!err && (is_writable_by_others(dir) || is_writable_by_others(path)))
 		err = tally_fail(msg, TALLY_EPERM,
-		    "another user can change %s; let only root write to it and "
-		    "to its directory",
+		    "another user can change %s; let only root write to it and to its directory",
 		    path);
 	for (unsigned line = 1; !err && rest.len; line++) {
 		err = add_line(v, trim(tally_bytes_cut(&rest, '\n')), msg);
@@ -351,8 +350,7 @@ static void load(struct node_settings *s, const char *dir, char *file)
 	    add_file(&v, dir, "tallyd.env", &msg) ||
 	    read_config(&v, file, &config, &msg)) {
 		(void)fprintf(stderr,
-		    "tally: warning: this node's backup key and S3 credentials "
-		    "are not used: %s\n",
+		    "tally: warning: this node's backup key and S3 credentials are not used: %s\n",
 		    msg.text);
 		return;
 	}

@@ -25,8 +25,8 @@ struct node_settings {
  * be read: that must not prevent a restore with explicit options.
  *
  * The first call blocks, and adds the node's S3 variables to the environment,
- * unless that already selects credentials or another server. Main thread only.
- */
+ * unless that already selects credentials or another server.
+ * Main thread only. */
 const struct node_settings *node_settings(void);
 
 /* Like node_settings, but all are zero if c addresses another daemon. */

@@ -23,8 +23,7 @@ static int load_keys(struct cli_repo *r, struct tally_errmsg *msg)
 		return err;
 	if (!r->opts.key)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--old-encryption-key-files requires --encryption-key-file "
-		    "or --passphrase-file");
+		    "--old-encryption-key-files requires --encryption-key-file or --passphrase-file");
 	return crypt_key_add_old(r->opts.key, r->old_key_files, msg);
 }
 
@@ -44,9 +43,8 @@ static int load_node_keys(struct cli_repo *r, const struct node_settings *node,
 		return 0;
 	if (needs_key) {
 		tally_fail_prefix(msg,
-		    "cannot load this node's backup key; put it back, or "
-		    "use --encryption-key-file, or --allow-plaintext if "
-		    "no key is needed");
+		    "cannot load this node's backup key; "
+		    "put it back, or use --encryption-key-file, or --allow-plaintext if no key is needed");
 		return err;
 	}
 	(void)fprintf(stderr, "tally: warning: %s\n", msg->text);
@@ -78,8 +76,7 @@ int cli_repo_init(
 	    (len < CLUSTER_DIGITS_MIN || len >= REPO_CLUSTER_HEX_SIZE ||
 		strspn(cluster, "0123456789abcdef") != len))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--cluster must be a cluster ID, or at least its first %d "
-		    "hexadecimal digits",
+		    "--cluster must be a cluster ID, or at least its first %d hexadecimal digits",
 		    CLUSTER_DIGITS_MIN);
 	if (!is_key_given && (node->key_file || node->passphrase_file))
 		return load_node_keys(r, node, msg);
@@ -120,8 +117,8 @@ int cli_repo_cluster(struct cli_repo *r, const struct catalog *catalog,
 	if (*out)
 		return 0;
 	return tally_fail(msg, TALLY_ENOTFOUND,
-	    "the location holds nothing of cluster %s; `tally backup status "
-	    "--from LOCATION` lists its clusters",
+	    "the location holds nothing of cluster %s; "
+	    "`tally backup status --from LOCATION` lists its clusters",
 	    r->cluster_prefix);
 }
 

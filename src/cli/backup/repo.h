@@ -46,8 +46,8 @@ void cli_repo_fini(struct cli_repo *r);
  * option. The result points into r. */
 int cli_repo_cluster(struct cli_repo *r, const struct catalog *catalog,
     const uint8_t **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Get the cluster that --cluster names, and return true, if it is a whole ID.
- */
+/* Get the cluster that --cluster names, and return true,
+ * if it is a whole ID. */
 bool cli_repo_whole_cluster(struct cli_repo *r, const uint8_t **out);
 /* Translate a point, which *out then refers to; NULL selects the newest state.
  * A relative time uses this host's clock. Returns false if point is invalid. */

@@ -113,8 +113,7 @@ static int open_from_daemon(struct restore *r, const char *name)
 	err = cli_request(c, NULL);
 	if (err == TALLY_ECONN)
 		return tally_fail(&r->msg, err,
-		    "there is no file \"%s\", and without a running daemon, "
-		    "use --from DIR/ID: %s",
+		    "there is no file \"%s\", and without a running daemon, use --from DIR/ID: %s",
 		    name, c->response.error.text);
 	if (err)
 		return tally_fail(&r->msg, err, "%s", c->response.error.text);
@@ -259,8 +258,8 @@ static int print_result(const struct cli *c, const struct tally_buf *text)
 		    cli_field(json, "revision"));
 		cli_restore_print_source(json);
 		if (*cli_field(json, "blobs_s3"))
-			(void)printf("the blobs are in the bucket; start with "
-				     "blobs.backend s3 and blobs.s3 %s\n",
+			(void)printf(
+			    "the blobs are in the bucket; start with blobs.backend s3 and blobs.s3 %s\n",
 			    cli_field(json, "blobs_s3"));
 		(void)printf("state_hash %s\n", cli_field(json, "state_hash"));
 		cli_restore_print_keys(json);
@@ -313,8 +312,7 @@ static int build_directory(
 		    r->point, r->dir, opts, &bucket, out, &r->msg);
 	if (err == TALLY_EFULL && !bucket.objects && !opts->on_chunk)
 		tally_fail_prefix(&r->msg,
-		    "%s is too small; if the blobs belong in a bucket, add "
-		    "--blobs-s3 s3://BUCKET/PREFIX",
+		    "%s is too small; if the blobs belong in a bucket, add --blobs-s3 s3://BUCKET/PREFIX",
 		    r->dir);
 	cli_repo_hide_progress(&r->repo);
 	object_store_close(bucket.objects);
@@ -504,8 +502,8 @@ static int take_source(struct cli *c, struct tally_errmsg *msg)
 	/* A single backup is itself the point, so a path follows it. */
 	if (c->n_args > 1 && is_location && may_be_point(c->args[1]))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "'%s' may be a point or a path; write `tally restore %s "
-		    "--from %s` or `tally restore %s %s/`",
+		    "'%s' may be a point or a path; "
+		    "write `tally restore %s --from %s` or `tally restore %s %s/`",
 		    c->args[1], c->args[1], word, word, c->args[1]);
 	c->given[CLI_FROM_FILE] = word;
 	memmove(c->args, c->args + 1, c->n_args-- * sizeof(*c->args));
@@ -516,8 +514,8 @@ static bool begins_with_point(const struct cli *c, bool has_from_option)
 {
 	if (!c->given[CLI_FROM_FILE] || c->n_args > 1)
 		return true;
-	/* A source has a default point, which applies if no operand can be one.
-	 */
+	/* A source has a default point, which applies if no operand can
+	 * be one. */
 	return has_from_option && may_be_point(c->args[0]);
 }
 
@@ -561,14 +559,12 @@ static int check_usage(struct restore *r, struct tally_errmsg *msg)
 		    msg, TALLY_EINVAL, "'%s' is not " POINT_SYNTAX, point);
 	if (r->from && point && (backup_name(r->from) || is_stream(r->from)))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--from names one backup, so POINT does not apply; end a "
-		    "PATH with a slash");
+		    "--from names one backup, so POINT does not apply; end a PATH with a slash");
 	/* This process can read a backup that the daemon serves. */
 	if (!r->from && (is_offline || reads_source(c))) {
 		if (!r->query.name)
 			return tally_fail(msg, TALLY_EINVAL,
-			    "--from SOURCE is required for a time or revision "
-			    "with --data-dir, --cluster, --timeline or a key");
+			    "--from SOURCE is required for a time or revision with --data-dir, --cluster, --timeline or a key");
 		(void)snprintf(r->name, sizeof(r->name),
 		    POINT_BACKUP_PREFIX "%s", r->query.name);
 		r->from = r->name;
@@ -576,18 +572,15 @@ static int check_usage(struct restore *r, struct tally_errmsg *msg)
 	if (blobs_url(c) ? is_offline && !object_store_is_s3(blobs_url(c))
 			 : !!c->given[CLI_BLOBS_KEY_FILE])
 		return tally_fail(msg, TALLY_EINVAL,
-		    "the bucket for blobs must be given as --blobs-s3 "
-		    "s3://BUCKET[/PREFIX]");
+		    "the bucket for blobs must be given as --blobs-s3 s3://BUCKET[/PREFIX]");
 	if (!is_offline &&
 	    (c->given[CLI_BLOBS_S3] || c->given[CLI_BLOBS_KEY_FILE]))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--blobs-s3 and --blobs-encryption-key-file require "
-		    "--data-dir");
+		    "--blobs-s3 and --blobs-encryption-key-file require --data-dir");
 	if (is_offline && (c->given[CLI_FORCE] || c->given[CLI_SAVED] ||
 			      c->given[CLI_SKIP_CONFLICTS]))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--force, --saved and --skip-conflicts cannot be "
-		    "combined with --data-dir");
+		    "--force, --saved and --skip-conflicts cannot be combined with --data-dir");
 	if (is_offline)
 		return cli_check_options(
 		    c, backup_name(r->from) ? UINT64_MAX : ~CLI_ONLINE, msg);

@@ -110,9 +110,8 @@ int cli_restore_conclude(const struct cli *c, const cJSON *json)
 	if (!json_get_u64(json, "lost_chunks"))
 		return CLI_DONE;
 	(void)tally_fail(&msg, 0,
-	    "%s lost blob chunks cannot be restored from this source, though "
-	    "everything else can; `tally blob lost` lists the blobs, which an "
-	    "earlier backup may repair",
+	    "%s lost blob chunks cannot be restored from this source, though everything else can; "
+	    "`tally blob lost` lists the blobs, which an earlier backup may repair",
 	    cli_field(json, "lost_chunks"));
 	return cli_fail(c, c->cmd->name, TALLY_ECORRUPT, msg.text);
 }
@@ -227,12 +226,12 @@ static void print_result(
 		(void)printf("not restored: %s entries that have expired\n",
 		    cli_field(json, "expired"));
 	if (json_get_u64(json, "api_keys_not_restored"))
-		(void)printf("not restored: %s API keys that are revoked or "
-			     "unknown in this cluster\n",
+		(void)printf(
+		    "not restored: %s API keys that are revoked or unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));
 	if (json_get_u64(json, "topics_not_restored"))
-		(void)printf("not restored: %s topics; only a restore with "
-			     "--data-dir recovers events\n",
+		(void)printf(
+		    "not restored: %s topics; only a restore with --data-dir recovers events\n",
 		    cli_field(json, "topics_not_restored"));
 	cli_restore_print_keys(json);
 	if (*cli_field(json, "undo"))
@@ -318,8 +317,8 @@ static void add_word(struct command_line *line, char *word)
 	line->words[line->count++] = word;
 }
 
-/* Repeat the command line of a restore, with the point that it has resolved to.
- */
+/* Repeat the command line of a restore, with the point that it has
+ * resolved to. */
 static void pin_restore(struct cli *c, const char *source, enum origin origin,
     struct command_line *out)
 {
@@ -449,9 +448,8 @@ static int send_selection(struct cli *c)
 	(void)cli_print_recent_edits(c, recent);
 	(void)fflush(stdout);
 	return cli_fail(c, c->subject, TALLY_ECOMPARE,
-	    "nothing was reverted: the latest edit may be only part of a "
-	    "command; run one of the commands above, which also "
-	    "overwrites later writes to the entries that it reverts");
+	    "nothing was reverted: the latest edit may be only part of a command; "
+	    "run one of the commands above, which also overwrites later writes to the entries that it reverts");
 }
 
 /* Send c->call. source overrides the name in the result. */
@@ -493,8 +491,8 @@ static int send_revert(struct cli *c)
 	return send_undo(c, NULL);
 }
 
-/* Refuse an operand that was taken for revisions, but may be meant as a path.
- */
+/* Refuse an operand that was taken for revisions,
+ * but may be meant as a path. */
 static int check_revision_operands(struct cli *c)
 {
 	if (call_get(&c->call, "path") || call_is_true(&c->call, "exact"))
@@ -506,8 +504,7 @@ static int check_revision_operands(struct cli *c)
 		if (!cli_is_entry(c, word))
 			continue;
 		(void)tally_fail(&msg, 0,
-		    "this is both a revision and a path; write `%s /` for the "
-		    "revision, or `%s/` for the path",
+		    "this is both a revision and a path; write `%s /` for the revision, or `%s/` for the path",
 		    word, word);
 		return cli_misuse(c, word, msg.text);
 	}
@@ -533,8 +530,7 @@ int cli_revert(struct cli *c)
 		return CLI_USAGE;
 	if (!count)
 		return cli_misuse(c, "revert",
-		    "select changes by revision, path, --since, --until or "
-		    "--author");
+		    "select changes by revision, path, --since, --until or --author");
 	return send_revert(c);
 }
 
@@ -577,8 +573,8 @@ int cli_restore_remote(struct cli *c, const char *point)
 
 /* --- Sources that only this process can read */
 
-/* The selected part of a point, as the only backup of a temporary repository.
- */
+/* The selected part of a point, as the only backup
+ * of a temporary repository. */
 struct pack {
 	struct recovery_point *point;
 	struct repo *repo;
@@ -595,8 +591,7 @@ static int on_get_chunk(
 
 	if (err == TALLY_ENODATA)
 		tally_fail_prefix(&k->failure,
-		    "narrow the scope, or give the source to the "
-		    "daemon (ctl/restore)");
+		    "narrow the scope, or give the source to the daemon (ctl/restore)");
 	return err;
 }
 
@@ -628,8 +623,8 @@ static int pack_make(struct pack *k, const char *dir,
 		*msg = k->failure;
 	if (err == TALLY_EFULL)
 		tally_fail_prefix(msg,
-		    "set TMPDIR, narrow the scope, or give the source to the "
-		    "daemon (ctl/restore), which needs no space for blobs");
+		    "set TMPDIR, narrow the scope, "
+		    "or give the source to the daemon (ctl/restore), which needs no space for blobs");
 	catalog_fini(&catalog);
 	store_close(order.origin.store);
 	return err;

@@ -183,8 +183,7 @@ static int put_file(struct cli *c, const char *file, const char *ttl)
 	/* A script's `set NAME "$value"` must never disclose a local file. */
 	if (strcmp(c->verb, "put") != 0)
 		return cli_misuse(c, file,
-		    "this would store the file's name; to store its contents, "
-		    "use `tally put NAME FILE`");
+		    "this would store the file's name; to store its contents, use `tally put NAME FILE`");
 	if (tally_file_open(NULL, file, O_RDONLY, &fd, &msg))
 		return cli_fail(c, NULL, TALLY_EIO, msg.text);
 	status = put_descriptor(c, fd, ttl);
@@ -329,9 +328,8 @@ static void report_mode(const struct cli *c, const struct blob_out *o)
 		cli_report_narrowed(c, o->path, o->file.mode);
 	else if (lost && !c->given[CLI_JSON])
 		(void)fprintf(stderr,
-		    "tally: %s has the mode %04o instead of %04o, "
-		    "because of its source or the umask; see `tally help "
-		    "chmod`\n",
+		    "tally: %s has the mode %04o instead of %04o, because of its source or the umask; "
+		    "see `tally help chmod`\n",
 		    o->path, (unsigned)o->file.mode, (unsigned)expected);
 }
 
@@ -367,8 +365,7 @@ int cli_download(struct cli *c, const char *path, mode_t mode, bool is_private)
 		o.path = NULL;
 	if (c->given[CLI_JSON] && !o.path)
 		return cli_misuse(c, c->subject,
-		    "a blob cannot be printed as JSON; omit --json, or use "
-		    "`tally dump`");
+		    "a blob cannot be printed as JSON; omit --json, or use `tally dump`");
 	return get_finish(c, &o, blob_stream(c, &request, &o), "get", c->name);
 }
 
@@ -436,7 +433,7 @@ void cli_print_lost_blobs(const cJSON *json)
 		(void)fprintf(stderr, "and %.0f more\n", more);
 	if (past > 0)
 		(void)fprintf(stderr,
-		    "lost chunks that only the history retains: %.0f; the "
-		    "earlier versions that have them cannot be read\n",
+		    "lost chunks that only the history retains: %.0f; "
+		    "the earlier versions that have them cannot be read\n",
 		    past);
 }

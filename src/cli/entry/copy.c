@@ -134,8 +134,7 @@ void cli_report_narrowed(const struct cli *c, const char *copy, mode_t mode)
 {
 	if (!c->given[CLI_JSON])
 		(void)fprintf(stderr,
-		    "tally: %s has the mode %04o, because its source is "
-		    "private\n",
+		    "tally: %s has the mode %04o, because its source is private\n",
 		    copy, (unsigned)mode);
 }
 
@@ -179,8 +178,7 @@ static int check_destination(struct cli *c, bool *out_is_new, mode_t *out_mode)
 	}
 	return cli_fail(c, c->name, TALLY_EPERM,
 	    "the source is private, but every user can read this entry; "
-	    "restrict it with `tally chmod 600`, or confirm its mode with "
-	    "--perm");
+	    "restrict it with `tally chmod 600`, or confirm its mode with --perm");
 }
 
 int cli_store_file(
@@ -220,8 +218,7 @@ static int take_name(struct cli *c, const char *word)
 
 	if (!*word || strcmp(word, "-") == 0)
 		return cli_misuse(c, "cp",
-		    "expected a name; for standard input or output, use `tally "
-		    "set NAME -` or `tally get NAME`");
+		    "expected a name; for standard input or output, use `tally set NAME -` or `tally get NAME`");
 	return cli_take_name(c, word, &msg) ? cli_misuse(c, NULL, msg.text)
 					    : CLI_DONE;
 }
@@ -252,8 +249,8 @@ static int check_unambiguous(const struct cli *c, const char *word,
 	if (*word == '/' || cli_is_local(other) ||
 	    !exists_locally(word, is_destination))
 		return CLI_DONE;
-	text = tally_format("this could also be local; write ./%s for the "
-			    "local path, or /%s/%s for the entry",
+	text = tally_format(
+	    "this could also be local; write ./%s for the local path, or /%s/%s for the entry",
 	    word, tally_space_name(c->space), word);
 	status = cli_misuse(c, word, text);
 	free(text);
@@ -302,9 +299,9 @@ static int copy_local(struct cli *c, const char *from, const char *to)
 
 	if (c->given[CLI_AT] || cli_is_local(to))
 		return cli_misuse(c, from,
-		    c->given[CLI_AT] ? "--at does not apply to a local file"
-				     : "both operands are local; an entry "
-				       "begins with /keys, /blobs or /cache");
+		    c->given[CLI_AT]
+			? "--at does not apply to a local file"
+			: "both operands are local; an entry begins with /keys, /blobs or /cache");
 	if (tally_file_open(NULL, from, O_RDONLY, &fd, &msg))
 		return cli_fail(c, NULL, TALLY_EIO, msg.text);
 	if (fstat(fd, &st) < 0)
@@ -352,8 +349,7 @@ static int copy_entry(struct cli *c, const char *from, const char *to)
 		    c->name);
 	else
 		(void)tally_fail(&msg, 0,
-		    "this is a directory; use `tally export - %s | tally "
-		    "import - %s`",
+		    "this is a directory; use `tally export - %s | tally import - %s`",
 		    c->name, c->args[1]);
 	return cli_fail(c, c->name, TALLY_EISDIR, msg.text);
 }
@@ -445,8 +441,7 @@ static int check_out(struct cli *c, const char *file, struct check_in *out)
 		    "--perm applies only to a new entry; use `tally chmod`");
 	if (attr.size > EDIT_MAX)
 		return cli_fail(c, c->name, TALLY_ETOOBIG,
-		    "this is too large to edit; use `tally get` and `tally "
-		    "set`");
+		    "this is too large to edit; use `tally get` and `tally set`");
 	status = entry_fetch(c, file, 0600, false);
 	(void)snprintf(
 	    out->etag, sizeof(out->etag), "\"%" PRIu64 "\"", c->response.etag);
@@ -513,8 +508,7 @@ int cli_edit(struct cli *c)
 	}
 	if (is_needed)
 		(void)fprintf(stderr,
-		    "tally: your text is in %s; to store it regardless, run: "
-		    "tally set %s - <%s\n",
+		    "tally: your text is in %s; to store it regardless, run: tally set %s - <%s\n",
 		    file, c->name, file);
 	else if (file)
 		(void)tally_file_remove_tree(NULL, dir, NULL);

@@ -23,9 +23,8 @@ int cli_append(struct cli *c)
 {
 	if (c->space == TALLY_SPACE_BLOBS)
 		return cli_fail(c, c->name, TALLY_EINVAL,
-		    "a blob is replaced as a whole; use `tally get NAME >FILE "
-		    "&& echo TEXT >>FILE && tally put NAME FILE`, or >> in a "
-		    "mount");
+		    "a blob is replaced as a whole; "
+		    "use `tally get NAME >FILE && echo TEXT >>FILE && tally put NAME FILE`, or >> in a mount");
 	call_put_text(&c->call, "mode", "append");
 	return cli_execute(c);
 }
@@ -88,13 +87,12 @@ int cli_ttl(struct cli *c)
 	if (c->given[CLI_AT])
 		return cli_misuse(
 		    c, NULL, "--at applies only without a DURATION");
-	/* Other stores delete the entry for 0, so it is not taken as "never".
-	 */
+	/* Other stores delete the entry for 0,
+	 * so it is not taken as "never". */
 	if (strcmp(c->args[1], "never") != 0 &&
 	    (!call_parse_number(c->args[1], true, &seconds) || !seconds))
 		return cli_misuse(c, c->args[1],
-		    "expected never, or a positive duration such as 90, 15m, "
-		    "12h or 30d");
+		    "expected never, or a positive duration such as 90, 15m, 12h or 30d");
 	file_put_name(c);
 	call_put_number(&c->call, "ttl", seconds);
 	return cli_execute(c);
@@ -126,8 +124,7 @@ static int parse_id(
 			return cli_misuse(c, name,
 			    is_group
 				? "there is no such group on this host"
-				: "there is no such user on this host; for a "
-				  "user of another host, give UID:GID");
+				: "there is no such user on this host; for a user of another host, give UID:GID");
 		id = user ? user->pw_uid : group->gr_gid;
 	}
 	if (id >= UINT32_MAX)

@@ -112,13 +112,12 @@ static void print_gaps(struct cli *c)
 		(void)fputs("tally: ", stderr);
 		print_path(stderr, gap, "path");
 		if (cli_field_is(gap, "until_revision", ""))
-			(void)fputs(" is left out: it is excluded from the "
-				    "history\n",
+			(void)fputs(
+			    " is left out: it is excluded from the history\n",
 			    stderr);
 		else
 			(void)fprintf(stderr,
-			    " is left out up to revision %s: its history was "
-			    "purged or not recorded\n",
+			    " is left out up to revision %s: its history was purged or not recorded\n",
 			    cli_field(gap, "until_revision"));
 	}
 }
@@ -132,22 +131,18 @@ static void print_beginning(struct cli *c)
 	if (cJSON_HasObjectItem(
 		cJSON_GetArrayItem(member(c, "versions"), 0), "inherited"))
 		(void)fprintf(stderr,
-		    "tally: this cluster's history begins after revision %s "
-		    "(%s); "
-		    "earlier changes are listed as far as the archive of its "
-		    "ancestors has them\n",
+		    "tally: this cluster's history begins after revision %s (%s); "
+		    "earlier changes are listed as far as the archive of its ancestors has them\n",
 		    cli_field(page, "oldest_revision"),
 		    cli_field(page, "oldest_time"));
 	else if (cJSON_IsTrue(member(c, "truncated")))
 		(void)fprintf(stderr,
-		    "tally: the listing begins after revision %s (%s); earlier "
-		    "changes are not retained\n",
+		    "tally: the listing begins after revision %s (%s); earlier changes are not retained\n",
 		    cli_field(page, "oldest_revision"),
 		    cli_field(page, "oldest_time"));
 	else if (cli_field_is(page, "since_revision", "0"))
 		(void)fprintf(stderr,
-		    "tally: the listing begins at the creation of the cluster "
-		    "(revision 0, %s)\n",
+		    "tally: the listing begins at the creation of the cluster (revision 0, %s)\n",
 		    cli_field(page, "oldest_time"));
 	print_gaps(c);
 }
@@ -318,8 +313,7 @@ static int print_change(struct cli *c, const struct pager *p, const cJSON *item)
 	}
 	if (cJSON_HasObjectItem(item, "patches_omitted"))
 		(void)fprintf(stderr,
-		    "tally: the edit %s is too large for all its diffs; use "
-		    "--all or `tally diff`\n",
+		    "tally: the edit %s is too large for all its diffs; use --all or `tally diff`\n",
 		    cli_field(item, "revisions"));
 	tally_buf_fini(&subject);
 	return status;
@@ -466,8 +460,8 @@ static int fetch_empty_page(const struct cli *c, struct cli *sub)
 	return cli_send(sub, NULL);
 }
 
-/* Fill the page in head with the last --limit rows that start after a revision.
- */
+/* Fill the page in head with the last --limit rows that start after
+ * a revision. */
 static int fill_page(const struct cli *c, uint64_t after, struct cli *head)
 {
 	const bool is_all = call_is_true(&c->call, "all");
@@ -493,8 +487,8 @@ static int fill_page(const struct cli *c, uint64_t after, struct cli *head)
 	return status;
 }
 
-/* Replace cli_json with one page that has the last --limit rows of c's listing.
- */
+/* Replace cli_json with one page that has the last --limit rows
+ * of c's listing. */
 static int fetch_last_rows(struct cli *c)
 {
 	const uint64_t limit = c->number[CLI_LIMIT];
@@ -506,8 +500,8 @@ static int fetch_last_rows(struct cli *c)
 	for (uint64_t rows = limit; !status && rows_of(&head) < limit;
 	     rows *= 2) {
 		rows = MIN(rows, UINT32_MAX);
-		/* The oldest row may be the end of an edit that starts earlier.
-		 */
+		/* The oldest row may be the end of an edit that
+		 * starts earlier. */
 		status = step_back(c, floor, rows + 1, &after);
 		if (status || after <= floor)
 			break;
@@ -519,8 +513,8 @@ static int fetch_last_rows(struct cli *c)
 	end_listing(&head);
 	if (status || (c->json && rows_of(c) == limit))
 		return status;
-	/* The whole listing is short, or begins in the archive of an ancestor.
-	 */
+	/* The whole listing is short, or begins in the archive
+	 * of an ancestor. */
 	status = cli_send(c, NULL);
 	return status ? status : limit_changes(c, oldest_item);
 }
@@ -650,8 +644,8 @@ static void print_diff_warning(struct cli *c)
 static void print_diff_notices(struct cli *c)
 {
 	if (cli_field_is(cli_json(c), "from", "0"))
-		(void)fputs("tally: the comparison begins at the creation of "
-			    "the cluster (revision 0), when it was empty\n",
+		(void)fputs(
+		    "tally: the comparison begins at the creation of the cluster (revision 0), when it was empty\n",
 		    stderr);
 	print_gaps(c);
 }
@@ -689,8 +683,7 @@ static int refuse_point_or_path(const struct cli *c)
 	struct tally_errmsg msg;
 
 	(void)tally_fail(&msg, 0,
-	    "this is both a point and a path; write `%s /` for the point, or "
-	    "`%s/` for the path",
+	    "this is both a point and a path; write `%s /` for the point, or `%s/` for the path",
 	    c->args[1], c->args[1]);
 	return cli_misuse(c, c->args[1], msg.text);
 }

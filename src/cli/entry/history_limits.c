@@ -55,8 +55,8 @@ void cli_print_history_shortfall(const cJSON *json, const char *label)
 	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
 		if (!*cli_field(json, parts[i][0]))
 			continue;
-		(void)printf("%sshorter than the configured %s: %s only since "
-			     "%.19sZ\n",
+		(void)printf(
+		    "%sshorter than the configured %s: %s only since %.19sZ\n",
 		    label,
 		    tally_duration_format(cli_number(json, "max_age_s")).text,
 		    parts[i][1], cli_field(json, parts[i][0]));
@@ -82,12 +82,12 @@ void cli_print_history_status(const cJSON *json)
 	cli_print_history_shortfall(json, "window     ");
 	if (*cli_field(json, "changes_since") ||
 	    *cli_field(json, "blobs_since"))
-		(void)printf("%-10s to retain more, run `tally history limits "
-			     "--bytes SIZE`\n",
+		(void)printf(
+		    "%-10s to retain more, run `tally history limits --bytes SIZE`\n",
 		    "");
 	if (cJSON_HasObjectItem(json, "omitted_revision"))
-		(void)printf("%-10s some contents before revision %s did not "
-			     "fit the budget, or were purged\n",
+		(void)printf(
+		    "%-10s some contents before revision %s did not fit the budget, or were purged\n",
 		    "omitted", cli_field(json, "omitted_revision"));
 	cJSON_ArrayForEach(gap, cJSON_GetObjectItem(json, "gaps"))
 	    print_gap(gap);

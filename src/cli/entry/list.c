@@ -19,8 +19,8 @@ struct list_state {
 	uint64_t left;
 	const char *headings; /* NULL unless the output is a table */
 	struct columns table;
-	/* The member that holds the items; NULL for the binary form of fs_list.
-	 */
+	/* The member that holds the items; NULL for the binary form
+	 * of fs_list. */
 	const char *array;
 	/* Print an item, unless --json is given, and append its name to after.
 	 * Return false if it is invalid. */

@@ -165,8 +165,7 @@ static void lock_abandon(struct lock_run *r)
 static const char *lock_loss_text(int err)
 {
 	if (err == TALLY_ESESSION)
-		return "the lock was lost: its lease expired, or it was "
-		       "released by an administrator";
+		return "the lock was lost: its lease expired, or it was released by an administrator";
 	if (err == TALLY_ENOTENANT)
 		return "the lock was lost: its tenant has been deleted";
 	return "the lock was lost: its lease could not be renewed";
@@ -227,8 +226,7 @@ static void lock_release(struct lock_run *r)
 	err = lock_close(r);
 	if (err && err != TALLY_ESESSION && err != TALLY_ENOTENANT)
 		(void)cli_fail(r->c, r->name, err,
-		    "cannot release the lock; it will be freed when its lease "
-		    "expires");
+		    "cannot release the lock; it will be freed when its lease expires");
 }
 
 /* --- acquisition */
@@ -367,8 +365,8 @@ static int lock_sync_mounts(struct lock_run *r, bool are_known)
  * the command has started. */
 static int lock_get(struct lock_run *r)
 {
-	/* When all hosts try for a job, one whose mount is broken must not win.
-	 */
+	/* When all hosts try for a job, one whose mount is broken must
+	 * not win. */
 	const bool checks_first = r->c->given[CLI_NO_WAIT];
 	int err;
 
@@ -545,8 +543,7 @@ static int lock_check(struct cli *c)
 		    c, c->args[0], "expected NAME -- COMMAND [ARGUMENT...]");
 	if (c->space > TALLY_SPACE_KEYS)
 		return cli_misuse(c, c->name,
-		    "only a key can be locked here; use flock(1) on the file "
-		    "in a mount");
+		    "only a key can be locked here; use flock(1) on the file in a mount");
 	if (c->given[CLI_NO_WAIT] && c->given[CLI_WAIT])
 		return cli_misuse(
 		    c, c->args[0], "-n and --wait are mutually exclusive");

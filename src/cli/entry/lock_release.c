@@ -102,10 +102,9 @@ static void print_holder(const cJSON *holder)
 		(void)printf(", process %s", cli_field(holder, "pid"));
 	(void)printf(", session %" PRIu64 "\n", session_of(holder));
 	if (json_get_u64(holder, "pid"))
-		(void)puts("until that process is killed, writes through its "
-			   "mount fail for its user;\n"
-			   "if it runs as root, they fail for every user of "
-			   "that mount");
+		(void)puts(
+		    "until that process is killed, writes through its mount fail for its user;\n"
+		    "if it runs as root, they fail for every user of that mount");
 	(void)puts(others->child ? "the holder also loses its other locks:"
 				 : "the holder has no other locks");
 	for (const cJSON *lock = others->child; lock; lock = lock->next) {
@@ -146,8 +145,9 @@ static int revoke_holder(struct cli *c, const cJSON *holder)
 	call_put_number(&c->call, "session", session_of(holder));
 	status = cli_send(c, NULL);
 	if (!status && !c->given[CLI_JSON])
-		(void)printf("the holder is fenced; the lock becomes free when "
-			     "it has stopped, or when its lease of %s s ends\n",
+		(void)printf(
+		    "the holder is fenced; "
+		    "the lock becomes free when it has stopped, or when its lease of %s s ends\n",
 		    cli_field(cli_json(c), "ttl"));
 	return status;
 }
@@ -204,8 +204,8 @@ int cli_lock_release(struct cli *c)
 
 	if (c->n_args > 1 && (!cli_to_number(c->args[1], &session) || !session))
 		return cli_misuse(c, c->args[1],
-		    "expected the number of a session; for a lock that is "
-		    "named release, write `tally lock release -- COMMAND`");
+		    "expected the number of a session; "
+		    "for a lock that is named release, write `tally lock release -- COMMAND`");
 	holders = cJSON_CreateArray();
 	locks = cJSON_CreateArray();
 	status = release(c, session, holders, locks);

@@ -315,8 +315,8 @@ static int pass_barrier(const struct mounts *m, const char *path)
 static int fail_barrier(const char *path, int error, struct tally_errmsg *msg)
 {
 	return tally_fail(msg, TALLY_EAGAIN,
-	    "the command was not started, because the mount %s cannot catch up "
-	    "with the cluster (%s); check it and its node, or unmount it",
+	    "the command was not started, because the mount %s cannot catch up with the cluster (%s); "
+	    "check it and its node, or unmount it",
 	    path, strerror(error));
 }
 
@@ -344,8 +344,7 @@ static int sync_mount(struct mounts *m, const struct mount_entry *e,
 		return TALLY_ENOTFOUND;
 	if (!*id.text)
 		return warn_of_stale_data(e->path,
-		    "neither it nor its source says which cluster it "
-		    "belongs to");
+		    "neither it nor its source says which cluster it belongs to");
 	if (error)
 		return fail_barrier(e->path, error, msg);
 	strings_add(&m->paths, e->path);
@@ -364,8 +363,7 @@ static int sync_input(
 	if (!error)
 		return 0;
 	return tally_fail(msg, TALLY_EAGAIN,
-	    "the command was not started, because its standard input cannot "
-	    "catch up with the cluster: %s",
+	    "the command was not started, because its standard input cannot catch up with the cluster: %s",
 	    strerror(error));
 }
 
@@ -461,12 +459,11 @@ int mounts_begin_job(const struct mounts *m, struct tally_errmsg *msg)
 		    query_run(&own, query_begin, path, m->timeout_ms);
 
 		warn_if_unfenced(&result, path,
-		    "the command is outside that mount's PID namespace; use "
-		    "flock(1) on the mount instead");
+		    "the command is outside that mount's PID namespace; use flock(1) on the mount instead");
 		if (result.error && !is_unusable(result.error))
 			return tally_fail(msg, TALLY_EAGAIN,
-			    "the command was not started, because the mount %s "
-			    "cannot fence it (%s); check it, or unmount it",
+			    "the command was not started, because the mount %s cannot fence it (%s); "
+			    "check it, or unmount it",
 			    path, strerror(result.error));
 	}
 	return 0;
@@ -494,8 +491,7 @@ int mounts_end_job(const struct mounts *m, struct tally_errmsg *msg)
 			return TALLY_EINTR;
 		if (error && !is_unusable(error))
 			return tally_fail(msg, TALLY_EUNKNOWN,
-			    "the mount %s may not have stored the command's "
-			    "last changes: %s",
+			    "the mount %s may not have stored the command's last changes: %s",
 			    path, strerror(error));
 	}
 	return 0;

@@ -31,18 +31,18 @@ static void warn(
 {
 	if (report->gaps)
 		(void)fprintf(stderr,
-		    "tally: warning: %" PRIu64 " gap(s) where a crash may have "
-		    "lost lines; the last is reported in line %" PRIu64 "\n",
+		    "tally: warning: %" PRIu64
+		    " gap(s) where a crash may have lost lines; the last is reported in line %" PRIu64
+		    "\n",
 		    report->gaps, report->last_gap);
 	if (report->overruns)
 		(void)fprintf(stderr,
-		    "tally: warning: lines younger than audit.min_age were "
-		    "rotated out; line %" PRIu64 " names the heaviest client\n",
+		    "tally: warning: lines younger than audit.min_age were rotated out; line %" PRIu64
+		    " names the heaviest client\n",
 		    report->last_overrun);
 	if (!anchor->last)
 		(void)fputs(
-		    "tally: warning: the store has no anchor for this node, "
-		    "so a shortened trail cannot be detected\n",
+		    "tally: warning: the store has no anchor for this node, so a shortened trail cannot be detected\n",
 		    stderr);
 }
 

@@ -46,8 +46,7 @@ int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 	tally_dir_close(&top);
 	if (err == TALLY_ENOTFOUND && dir_has(d, DIR_STORE_FILE))
 		return tally_fail(msg, err,
-		    "%s was restored and has not been used yet: start tallyd "
-		    "there first",
+		    "%s was restored and has not been used yet: start tallyd there first",
 		    d->path);
 	if (err == TALLY_ENOTFOUND)
 		return tally_fail(msg, err, "%s/LOCK: %s: not a data directory",
@@ -57,8 +56,7 @@ int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 	if (flock(d->lock_fd, LOCK_EX | LOCK_NB) == 0)
 		return 0;
 	return tally_fail(msg, TALLY_EBUSY,
-	    "%s is in use by tallyd: stop it first, or query it with `tally "
-	    "status`",
+	    "%s is in use by tallyd: stop it first, or query it with `tally status`",
 	    d->path);
 }
 
@@ -158,10 +156,9 @@ static void dir_match(struct cli_dir *d)
 	/* An unfinished recovery has changed only some of the cluster ids. */
 	if (log->snapshot.index && !dir_has(d, DIR_RECOVERING) &&
 	    !raftdir_snapshot_matches(&log->snapshot, d->store.cluster_id))
-		d->match_check.err =
-		    tally_fail(&d->match_check.msg, TALLY_ECORRUPT,
-			"the log's snapshot is corrupt or belongs to another "
-			"store");
+		d->match_check.err = tally_fail(&d->match_check.msg,
+		    TALLY_ECORRUPT,
+		    "the log's snapshot is corrupt or belongs to another store");
 	if (applied <= log->last_index && applied >= log->snapshot.index)
 		return;
 	/* A member installs a received store before it updates its log. */
@@ -256,11 +253,10 @@ void dir_print_next_steps(void)
 {
 	(void)printf(
 	    "1. Start tallyd here, without --join.\n"
-	    "2. If there were other members and you store blobs, merge their "
-	    "blobs\n   directories into this one (owned by tallyd's user): "
-	    "some chunks may exist\n   only there.\n"
-	    "3. Start each former member with a new data directory and "
-	    "--join.\n");
+	    "2. If there were other members and you store blobs, merge their blobs\n"
+	    "   directories into this one (owned by tallyd's user): some chunks may exist\n"
+	    "   only there.\n"
+	    "3. Start each former member with a new data directory and --join.\n");
 }
 
 static void dir_describe_log(const struct raftdir *r, struct json_writer *w)

@@ -29,8 +29,7 @@ static int check_entry(
 	    S_ISREG(st.st_mode) || S_ISDIR(st.st_mode))
 		return 0;
 	return tally_fail(msg, TALLY_EPERM,
-	    "%s/%s is a %s in another user's directory; remove it, or run this "
-	    "command as that user",
+	    "%s/%s is a %s in another user's directory; remove it, or run this command as that user",
 	    dir->path, name,
 	    S_ISLNK(st.st_mode) ? "symbolic link" : "special file");
 }

@@ -129,15 +129,13 @@ static void doctor_leftovers(struct doctor *x)
 
 	if (dir_has(&x->d, "state.tmp")) {
 		doctor_report(x, DOCTOR_FAIL,
-		    "a restore did not finish: remove %s/state.tmp and run it "
-		    "again",
+		    "a restore did not finish: remove %s/state.tmp and run it again",
 		    x->d.path);
 		is_good = false;
 	}
 	if (dir_has(&x->d, DIR_RECOVERING)) {
 		doctor_report(x, DOCTOR_FAIL,
-		    "a recover did not finish: run `tally recover -D %s "
-		    "--yes` again",
+		    "a recover did not finish: run `tally recover -D %s --yes` again",
 		    x->d.path);
 		is_good = false;
 	}
@@ -169,8 +167,7 @@ static void doctor_log(struct doctor *x)
 	if (log->state == RAFTDIR_TORN)
 		doctor_report(x, DOCTOR_OK,
 		    "the log ends at %" PRIu64
-		    "; its last write is incomplete, which is normal after a "
-		    "crash",
+		    "; its last write is incomplete, which is normal after a crash",
 		    log->last_index);
 	else
 		doctor_report(x, DOCTOR_OK,
@@ -188,18 +185,16 @@ static void doctor_data(struct doctor *x)
 	if (doctor_passed(x, &d->store_check))
 		doctor_report(x, DOCTOR_OK,
 		    "the store is intact: %" PRIu64 " entries, revision "
-		    "%" PRIu64 ", state hash %s; blob chunks were not read "
-		    "(see `tally scrub`)",
+		    "%" PRIu64
+		    ", state hash %s; blob chunks were not read (see `tally scrub`)",
 		    d->store.state.entries, d->store.state.revision,
 		    d->store.state_hash);
 	(void)doctor_passed(x, &d->match_check);
 	if (*d->defect.text)
 		doctor_report(x, DOCTOR_FAIL,
-		    "the directory needs repair: %s`tally recover -D %s` shows "
-		    "what can be salvaged",
+		    "the directory needs repair: %s`tally recover -D %s` shows what can be salvaged",
 		    dir_has_peers(d)
-			? "start tallyd, which repairs itself while a majority "
-			  "of the cluster is healthy; otherwise "
+			? "start tallyd, which repairs itself while a majority of the cluster is healthy; otherwise "
 			: "",
 		    d->path);
 }
@@ -215,10 +210,9 @@ static void doctor_command(struct doctor *x)
 	    x->d.path, f.name);
 	if (f.index && !*x->d.defect.text)
 		doctor_report(x, DOCTOR_FAIL,
-		    "committed command %s failed (%s); start tallyd again. If "
-		    "only this node fails while others accept writes, give it "
-		    "a new data directory and --join. If every node fails, "
-		    "this is a bug: install a release that fixes it, or %s",
+		    "committed command %s failed (%s); start tallyd again. "
+		    "If only this node fails while others accept writes, give it a new data directory and --join. "
+		    "If every node fails, this is a bug: install a release that fixes it, or %s",
 		    f.name, f.what, f.position ? refuse : "restore a backup");
 	free(refuse);
 	free(text);
@@ -285,8 +279,7 @@ static void doctor_dir(struct doctor *x)
 		    x, DOCTOR_OK, "this is node %" PRIu64, x->d.node_id);
 	if (err)
 		doctor_report(x, DOCTOR_OK,
-		    "tallyd is using the directory; stop it to check the log "
-		    "and store");
+		    "tallyd is using the directory; stop it to check the log and store");
 	else
 		doctor_data(x);
 	doctor_command(x);
@@ -334,8 +327,7 @@ static void doctor_version(struct doctor *x, const cJSON *status)
 
 	if (strcmp(version, PACKAGE_VERSION) != 0)
 		doctor_report(x, DOCTOR_WARN,
-		    "the daemon is version %s, this is %s: restart it after "
-		    "an upgrade",
+		    "the daemon is version %s, this is %s: restart it after an upgrade",
 		    version, PACKAGE_VERSION);
 	else
 		doctor_report(
@@ -346,9 +338,9 @@ static void doctor_certificate(struct doctor *x, const cJSON *status)
 {
 	if (cli_flag(status, "certificate_omits_node"))
 		doctor_report(x, DOCTOR_WARN,
-		    "the TLS certificate of node %s does not name its host, so "
-		    "clients that connect by that name refuse it; with the "
-		    "cluster's private CA, run `tallyd-setup renew` there; "
+		    "the TLS certificate of node %s does not name its host, "
+		    "so clients that connect by that name refuse it; "
+		    "with the cluster's private CA, run `tallyd-setup renew` there; "
 		    "otherwise replace tls.cert and run `tally reload`",
 		    cli_field(status, "name"));
 }
@@ -422,9 +414,8 @@ static void doctor_verdict(struct doctor *x, const cJSON *status)
 
 	if (!*verdict)
 		doctor_report(x, DOCTOR_UNKNOWN,
-		    "the cluster was not checked: an API key of one tenant or "
-		    "prefix receives no verdict; use the socket or another "
-		    "key");
+		    "the cluster was not checked: an API key of one tenant or prefix receives no verdict; "
+		    "use the socket or another key");
 	else if (!strcmp(verdict, "healthy"))
 		doctor_report(x, DOCTOR_OK, "the status is healthy");
 	else if (!strcmp(verdict, "unavailable"))
@@ -454,8 +445,7 @@ static void doctor_voters(struct doctor *x, const cJSON *status)
 		    healthy, voters);
 	else if (voters > 1)
 		doctor_report(x, healthy < voters ? DOCTOR_WARN : DOCTOR_OK,
-		    "%.0f of %.0f voters are healthy; the cluster tolerates "
-		    "the failure of %.0f more",
+		    "%.0f of %.0f voters are healthy; the cluster tolerates the failure of %.0f more",
 		    healthy, voters, cli_number(status, "failures_tolerated"));
 }
 
@@ -473,16 +463,14 @@ static void doctor_members(struct doctor *x, const cJSON *cluster)
 
 		if (cli_field_is(m, "role", "spare"))
 			doctor_report(x, DOCTOR_WARN,
-			    "member %s is a spare and receives no data; unless "
-			    "it is joining, promote or remove it",
+			    "member %s is a spare and receives no data; unless it is joining, promote or remove it",
 			    name);
 		clocks += !cJSON_IsNull(cJSON_GetObjectItem(m, "clock_ms"));
 		if (ms > -DOCTOR_CLOCK_MS && ms < DOCTOR_CLOCK_MS)
 			continue;
 		skewed++;
 		doctor_report(x, DOCTOR_WARN,
-		    "the clock of member %s is %.0f ms %s that of the queried "
-		    "node; synchronize both with NTP",
+		    "the clock of member %s is %.0f ms %s that of the queried node; synchronize both with NTP",
 		    name, ms < 0 ? -ms : ms, ms < 0 ? "behind" : "ahead of");
 	}
 	if (clocks > 1 && !skewed)

@@ -99,8 +99,7 @@ static int recover_read_report(
 	cluster = json_get_str(json, "cluster_id");
 	if (!json || !json_get_u64(json, "tally_report") || !cluster)
 		err = tally_fail(msg, TALLY_EINVAL,
-		    "%s is not a report: create one with `tally recover -D DIR "
-		    "--report` on the other node",
+		    "%s is not a report: create one with `tally recover -D DIR --report` on the other node",
 		    path);
 	else if (strcmp(cluster, own.s) != 0)
 		err = tally_fail(msg, TALLY_EINVAL,
@@ -132,8 +131,8 @@ static int recover_check_self(struct recover *r, struct tally_errmsg *msg)
 		    r->d.path);
 	if (!dir_self(&r->d))
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "node %" PRIu64 " is not a member of its last known "
-		    "configuration: recover on another node",
+		    "node %" PRIu64
+		    " is not a member of its last known configuration: recover on another node",
 		    r->d.node_id);
 	return 0;
 }
@@ -168,17 +167,16 @@ static int recover_check_others(struct recover *r, struct tally_errmsg *msg)
 			continue;
 		if (o->has_report)
 			return tally_fail(msg, TALLY_EMEMBER,
-			    "recover on node %s instead: its log reaches "
-			    "%" PRIu64 " of term %" PRIu64 ", this one %" PRIu64
+			    "recover on node %s instead: its log reaches %" PRIu64
+			    " of term %" PRIu64 ", this one %" PRIu64
 			    " of term %" PRIu64,
 			    o->m->address, o->last_index, o->last_term,
 			    r->d.raft.last_index, r->d.raft.last_term);
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "node %" PRIu64 " was seen with a log up to %" PRIu64
 		    ", this one ends at %" PRIu64
-		    ": recover there, or pass its report; if that node is "
-		    "permanently lost, add --force to discard its extra "
-		    "entries",
+		    ": recover there, or pass its report; "
+		    "if that node is permanently lost, add --force to discard its extra entries",
 		    o->m->id, o->last_index, r->d.raft.last_index);
 	}
 	return 0;
@@ -200,23 +198,19 @@ static int recover_check_refusal(struct recover *r, struct tally_errmsg *msg)
 		    r->d.path);
 	if (!name || strcmp(name, f->name) != 0)
 		return tally_fail(msg, TALLY_EPERM,
-		    "the command to refuse is %s: run `tally recover -D %s "
-		    "--refuse %s`",
+		    "the command to refuse is %s: run `tally recover -D %s --refuse %s`",
 		    f->name, r->d.path, f->name);
 	for (struct recover_other *o = r->others; o < r->others + r->n; o++) {
 		if (o->applied_index >= f->index)
 			return tally_fail(msg, TALLY_EMEMBER,
 			    "node %" PRIu64
-			    " has executed that command: start it, and give "
-			    "this node a new data directory and --join",
+			    " has executed that command: start it, and give this node a new data directory and --join",
 			    o->m->id);
 		if (!o->has_report && o->m->role == RAFTDIR_VOTER &&
 		    !r->c->given[CLI_FORCE])
 			return tally_fail(msg, TALLY_EMEMBER,
-			    "node %s may have executed that "
-			    "command: pass the output "
-			    "of `tally recover -D DIR --report` there, or "
-			    "--force if it is permanently lost",
+			    "node %s may have executed that command: "
+			    "pass the output of `tally recover -D DIR --report` there, or --force if it is permanently lost",
 			    o->m->address);
 	}
 	return 0;
@@ -249,15 +243,15 @@ static void recover_print_plan(const struct recover *r)
 	    r->d.node_id, log->last_index, log->last_term,
 	    r->d.store.state.applied_index);
 	if (log->state == RAFTDIR_TORN)
-		(void)printf("  its last write (%s) is incomplete and was "
-			     "never acknowledged\n",
+		(void)printf(
+		    "  its last write (%s) is incomplete and was never acknowledged\n",
 		    log->file);
 	(void)printf("other members:\n");
 	for (unsigned i = 0; i < r->n; i++)
 		recover_print_other(r, &r->others[i]);
-	(void)printf("may be lost: writes committed without this node, after "
-		     "index %" PRIu64 "\nwill be applied: all writes in this "
-		     "log, including unacknowledged ones\n",
+	(void)printf(
+	    "may be lost: writes committed without this node, after index %" PRIu64
+	    "\nwill be applied: all writes in this log, including unacknowledged ones\n",
 	    log->last_index);
 }
 
@@ -299,8 +293,7 @@ static int recover_choose_id(struct recover *r, struct tally_errmsg *msg)
 		       strlen(text), "\n", &len, NULL) ||
 		   len != sizeof(r->new_id)) {
 		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "%s/RECOVERING is invalid: remove it and run this command "
-		    "again",
+		    "%s/RECOVERING is invalid: remove it and run this command again",
 		    r->d.path);
 	}
 	free(text);
@@ -415,8 +408,8 @@ static int recover_refuse(struct recover *r, struct tally_errmsg *msg)
 	if (err || (err = recover_check_others(r, msg)) ||
 	    (err = raftdir_refuse(raft.s, &r->failed, true, msg)))
 		return err;
-	(void)printf("will be refused: command %s (%s)\nwill be applied: all "
-		     "other writes in this log\n",
+	(void)printf("will be refused: command %s (%s)\n"
+		     "will be applied: all other writes in this log\n",
 	    r->failed.name, r->failed.what);
 	if (!r->c->given[CLI_YES])
 		return 0;
@@ -494,8 +487,8 @@ int cli_recover(struct cli *c)
 		else
 			err = recover_run(r, &msg);
 		if (!err && !c->given[CLI_REPORT] && !c->given[CLI_YES])
-			(void)printf("nothing was changed: add --yes to "
-				     "recover this node\n");
+			(void)printf(
+			    "nothing was changed: add --yes to recover this node\n");
 		dir_close(&r->d);
 	}
 	free(r);

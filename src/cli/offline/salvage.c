@@ -184,8 +184,8 @@ static int run_choose_source(struct run *r, struct tally_errmsg *msg)
 	}
 	if (!last.has_data)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "the store of %s has no readable record, and the log is "
-		    "not complete; restore a backup into a new directory",
+		    "the store of %s has no readable record, and the log is not complete; "
+		    "restore a backup into a new directory",
 		    r->dir->path);
 	err = run_begin(r, SALVAGE_PREVIOUS, msg);
 	previous = salvage_info(r->salvage);
@@ -226,12 +226,11 @@ static bool run_print(const struct run *r, FILE *out, uint64_t max_names)
 		    out, "... and %" PRIu64 " more\n", info->named - max_names);
 	if (!info->has_index)
 		(void)fprintf(out,
-		    "the store's counters are lost, so further entries and the "
-		    "most recent writes may be missing\n");
+		    "the store's counters are lost, so further entries and the most recent writes may be missing\n");
 	else if (!info->is_exact)
 		(void)fprintf(out,
-		    "%" PRIu64 " entries are unreadable in total; recent "
-		    "writes that depended on them may be missing\n",
+		    "%" PRIu64
+		    " entries are unreadable in total; recent writes that depended on them may be missing\n",
 		    info->lost);
 	if (info->has_index && info->index < known)
 		(void)fprintf(out,
@@ -240,14 +239,11 @@ static bool run_print(const struct run *r, FILE *out, uint64_t max_names)
 		    info->index + 1, known);
 	if (r->is_log_only)
 		(void)fprintf(out,
-		    "the store was rebuilt from the log alone; if a restore "
-		    "created this directory, the backup's data may be "
-		    "missing\n");
+		    "the store was rebuilt from the log alone; "
+		    "if a restore created this directory, the backup's data may be missing\n");
 	(void)fprintf(out,
-	    "the history is lost; a new one begins with the settings that were "
-	    "readable:\n%s"
-	    "if one is missing, set it again with `tally history limits` or "
-	    "`tally history exclude`\n",
+	    "the history is lost; a new one begins with the settings that were readable:\n"
+	    "%sif one is missing, set it again with `tally history limits` or `tally history exclude`\n",
 	    salvage_history_settings(r->salvage));
 	if (!info->is_exact || info->index < known || r->is_log_only)
 		return true;
@@ -343,14 +339,14 @@ static int run_check_force(
 {
 	if (dir_has_peers(r->dir))
 		return tally_fail(msg, TALLY_EMEMBER,
-		    "this node has other members: start tallyd, which repairs "
-		    "itself from a healthy majority, or recover on an intact "
-		    "node; if neither is possible, add --force");
-	return has_loss ? tally_fail(msg, TALLY_ECORRUPT,
-			      "the corrupt directory cannot be recovered "
-			      "completely; add --force to accept the loss, or "
-			      "restore a backup into a new directory")
-			: 0;
+		    "this node has other members: "
+		    "start tallyd, which repairs itself from a healthy majority, or recover on an intact node; "
+		    "if neither is possible, add --force");
+	return has_loss
+		   ? tally_fail(msg, TALLY_ECORRUPT,
+			 "the corrupt directory cannot be recovered completely; "
+			 "add --force to accept the loss, or restore a backup into a new directory")
+		   : 0;
 }
 
 static int run_new(const struct cli *c, struct run *r, struct tally_errmsg *msg)

@@ -121,9 +121,8 @@ static int settle_directory(const struct apply *a, struct apply_node *n)
 		return CLI_DONE;
 	if (n->stored.mode & ~e->mode & 055)
 		return bulk_fail(a->cli, tally_bytes_str(n->key), TALLY_EPERM,
-		    "you may not change the mode of this directory, and it "
-		    "would expose what the source protects; give either one "
-		    "the read and search permissions of the other");
+		    "you may not change the mode of this directory, and it would expose what the source protects; "
+		    "give either one the read and search permissions of the other");
 	e->mode = n->stored.mode;
 	return CLI_DONE;
 }
@@ -162,14 +161,13 @@ static int compare(struct run *r)
 	apply_sort(a);
 	if (a->nodes->stored.kind && a->nodes->stored.kind != TALLY_KIND_DIR)
 		return cli_fail(c, c->name, TALLY_ENOTDIR,
-		    r->deletes ? "this is not a directory; omit -r"
-			       : "the prefix is not a directory; remove it, or "
-				 "choose another");
+		    r->deletes
+			? "this is not a directory; omit -r"
+			: "the prefix is not a directory; remove it, or choose another");
 	if (c->given[CLI_EXPECT] && strcmp(c->given[CLI_EXPECT], a->digest))
 		return cli_fail(c, c->name, TALLY_ECOMPARE,
-		    "the prefix has changed since the preview that --expect "
-		    "names; nothing was applied, so review the differences "
-		    "again");
+		    "the prefix has changed since the preview that --expect names; "
+		    "nothing was applied, so review the differences again");
 	for (struct apply_node *n = a->nodes;
 	     !status && n < a->nodes + a->count; n++)
 		status = n->local.kind == TALLY_KIND_DIR
@@ -271,8 +269,7 @@ static void check_history(const struct apply *a)
 	cli_begin(c, "history_status");
 	if (cli_request(c, NULL)) {
 		(void)fprintf(stderr,
-		    "tally: warning: cannot check whether these changes can be "
-		    "reverted: %s\n",
+		    "tally: warning: cannot check whether these changes can be reverted: %s\n",
 		    c->response.error.text);
 		return;
 	}
@@ -287,9 +284,9 @@ static void check_history(const struct apply *a)
 			       tally_path_within(path, top));
 	}
 	if (is_lost)
-		(void)fputs("tally: warning: the history is off or excludes "
-			    "entries of this prefix, so changes to them cannot "
-			    "be reverted\n",
+		(void)fputs(
+		    "tally: warning: the history is off or excludes entries of this prefix, "
+		    "so changes to them cannot be reverted\n",
 		    stderr);
 }
 
@@ -346,8 +343,8 @@ static void print_result(const struct run *r, const cJSON *result)
 	else if (*undo_of(r, result))
 		cli_print_undo(r->apply.cli, undo_of(r, result));
 	else
-		(void)puts("this cannot be undone, because the history has not "
-			   "retained all of it");
+		(void)puts(
+		    "this cannot be undone, because the history has not retained all of it");
 }
 
 /* --- The command */
@@ -436,8 +433,7 @@ static int perform(struct run *r)
 		return status;
 	(void)fflush(stdout);
 	(void)cli_fail(c, c->cmd->name, TALLY_EINVAL,
-	    "this was a preview, and nothing has changed; add --yes to "
-	    "confirm");
+	    "this was a preview, and nothing has changed; add --yes to confirm");
 	return CLI_USAGE;
 }
 

@@ -144,8 +144,9 @@ int apply_delete_batches(struct apply *a, struct apply_batches *out)
 	bulk_progress_clear(&progress);
 	if (!err)
 		return CLI_DONE;
-	text = tally_format("stopped after %" PRIu64 " entries: %s; run the "
-			    "command again to delete the others%s%s",
+	text = tally_format(
+	    "stopped after %" PRIu64
+	    " entries: %s; run the command again to delete the others%s%s",
 	    out->removed, c->response.error.text,
 	    out->undo ? ", or undo it with: " : "", out->undo ? out->undo : "");
 	status = bulk_fail(c, tally_bytes_str(c->cmd->name), err, text);

@@ -77,8 +77,8 @@ static int fail(struct sender *s, int err)
 	bulk_progress_clear(&s->progress);
 	if (err == TALLY_EUNKNOWN)
 		(void)tally_fail(&msg, err,
-		    "no response arrived, and the directory was applied either "
-		    "completely or not at all; run the command again");
+		    "no response arrived, and the directory was applied either completely or not at all; "
+		    "run the command again");
 	else
 		tally_fail_prefix(&msg, "nothing was applied");
 	return bulk_fail(c, tally_bytes_str(c->cmd->name), err, msg.text);

@@ -173,9 +173,8 @@ static int take_link(const struct apply *a, struct apply_node *n, int fd,
 	}
 	if (!policy)
 		return refuse(a, n->key, TALLY_EINVAL,
-		    "this link leads out of the directory, so nothing was "
-		    "applied; add --links follow to store what it points to, "
-		    "or --links keep to store the link");
+		    "this link leads out of the directory, so nothing was applied; "
+		    "add --links follow to store what it points to, or --links keep to store the link");
 	n->followed_len = strlen(n->key);
 	return fstatat(fd, name, st, 0) < 0 ? fail_system(a, n->key) : CLI_DONE;
 }
@@ -206,17 +205,15 @@ static int describe(
 		if ((uint64_t)st.st_size >
 		    (is_blob ? BLOB_SIZE_MAX : TALLY_VALUE_HARD_MAX))
 			return refuse(a, n->key, TALLY_ETOOBIG,
-			    is_blob ? "the file is too large for a blob"
-				    : "the file is too large for a key; use "
-				      "a PREFIX below /blobs");
+			    is_blob
+				? "the file is too large for a blob"
+				: "the file is too large for a key; use a PREFIX below /blobs");
 	} else if (!S_ISDIR(st.st_mode)) {
 		return refuse(a, n->key, TALLY_EINVAL,
-		    "only files, directories and symbolic links can be "
-		    "applied; remove it");
+		    "only files, directories and symbolic links can be applied; remove it");
 	} else if (n->followed_len && is_ancestor(a, n, &st)) {
 		return refuse(a, n->key, TALLY_EINVAL,
-		    "following the links leads in a circle; remove the link, "
-		    "or use --links keep");
+		    "following the links leads in a circle; remove the link, or use --links keep");
 	}
 	return CLI_DONE;
 }
@@ -302,10 +299,10 @@ static int fail_changed(const struct apply *a, const struct apply_node *n)
 {
 	return refuse(a, n->key, TALLY_ECOMPARE,
 	    a->scratch
-		? "the check has changed its copy of this file, which it must "
-		  "only read; nothing was applied"
-		: "the file has changed since it was compared; nothing was "
-		  "applied, so run the command again");
+		? "the check has changed its copy of this file, which it must only read; "
+		  "nothing was applied"
+		: "the file has changed since it was compared; "
+		  "nothing was applied, so run the command again");
 }
 
 static int on_reread(struct tally_bytes chunk, void *arg)
@@ -359,8 +356,8 @@ struct reading {
 
 static int fail_copy(const struct apply *a)
 {
-	char *text = tally_format("cannot copy the directory for --check: %s; "
-				  "set TMPDIR to another place",
+	char *text = tally_format(
+	    "cannot copy the directory for --check: %s; set TMPDIR to another place",
 	    strerror(errno));
 	const int status = cli_fail(a->cli, a->scratch, TALLY_EIO, text);
 

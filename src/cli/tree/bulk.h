@@ -38,8 +38,8 @@ int bulk_fail(
 /* Open a local file for reading. The caller closes *out. */
 int bulk_open_input(const struct cli *c, const char *path, FILE **out);
 /* Send c->call, a dump request, and pass every record with its text to
- * on_record, which returns an exit status. Fails unless the dump is complete.
- */
+ * on_record, which returns an exit status. Fails unless the dump
+ * is complete. */
 typedef int (*bulk_record_fn)(
     const struct dump_record *r, struct tally_bytes text, void *arg);
 int bulk_fetch(struct cli *c, bulk_record_fn on_record, void *arg);

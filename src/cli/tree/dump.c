@@ -253,8 +253,7 @@ static int read_input(struct cli *c, struct loader *l, void *arg)
 			    c, in->name, TALLY_EIO, strerror(errno));
 		return cli_fail(c, in->name, TALLY_EINVAL,
 		    "this is not a dump, or the JSON of etcd or Consul; "
-		    "decompress it if it is one, or use `tally import` for a "
-		    "directory or a tar archive");
+		    "decompress it if it is one, or use `tally import` for a directory or a tar archive");
 	}
 	result = dump_read(in->file, loader_add, l, &in->leases, &msg);
 	return result < 0

@@ -231,8 +231,7 @@ static int foreign_check_distinct(struct reader *r)
 
 		if (!order)
 			return tally_fail(r->msg, TALLY_EINVAL,
-			    "the keys \"/%s\" and \"%s\" map to the same "
-			    "key; remove one of them",
+			    "the keys \"/%s\" and \"%s\" map to the same key; remove one of them",
 			    keys[0], keys[0]);
 		has_more = foreign_recall(r->keys[order > 0], keys[order > 0]);
 	}
@@ -314,8 +313,7 @@ static int etcd_response(struct reader *r)
 		    text_is(r, "\"kvs\"") ? etcd_pairs(r) : read_valid_value(r);
 		if (!err && is_more && *r->text.p == 't')
 			return tally_fail(r->msg, TALLY_EINVAL,
-			    "etcd returned only some of the keys; run etcdctl "
-			    "without --limit");
+			    "etcd returned only some of the keys; run etcdctl without --limit");
 		if (err || accept_char(r, '}'))
 			break;
 		err = accept_char(r, ',') && peek(r) == '"'
@@ -361,9 +359,9 @@ static int consul_split(struct reader *r, struct consul_pair *out)
 	if (members == 3 && out->key.p && out->flags.p && out->value.p)
 		return 0;
 	(void)tally_fail(r->msg, TALLY_EINVAL,
-	    "an array must be the output of `consul kv export`, with exactly "
-	    "\"key\", \"flags\" and \"value\" in each element; for an array of "
-	    "dump records, use `jq -c '.[]' FILE | tally load`");
+	    "an array must be the output of `consul kv export`, "
+	    "with exactly \"key\", \"flags\" and \"value\" in each element; "
+	    "for an array of dump records, use `jq -c '.[]' FILE | tally load`");
 	return TALLY_EINVAL;
 }
 
@@ -413,12 +411,10 @@ static int consul_check_order(struct reader *r, struct consul_order *o)
 			continue;
 		if (n == key.len)
 			return tally_fail(r->msg, TALLY_EINVAL,
-			    "it occurs twice, as happens if names are not "
-			    "UTF-8; rename one of them");
+			    "it occurs twice, as happens if names are not UTF-8; rename one of them");
 		if (key.p[n] == '/')
 			return tally_fail(r->msg, TALLY_EINVAL,
-			    "a key cannot also be a directory; rename or "
-			    "remove \"%.*s\"",
+			    "a key cannot also be a directory; rename or remove \"%.*s\"",
 			    (int)n, (const char *)key.p);
 	}
 	for (; n < key.len; n++) {
@@ -458,8 +454,7 @@ static int consul_decode(
 	}
 	if (out->kind == TALLY_KIND_DIR && out->value.len)
 		return tally_fail(r->msg, TALLY_EINVAL,
-		    "a directory cannot have a value; move that to a key "
-		    "without a final slash");
+		    "a directory cannot have a value; move that to a key without a final slash");
 	return dump_check_key(out->key, r->msg);
 }
 

@@ -44,7 +44,6 @@ bool dump_may_be_next(FILE *in);
 
 /* Advice for input of the form {"KEY": VALUE, ...}. */
 #define DUMP_FLAT_ADVICE                                                       \
-	"for a JSON object of keys and values, use `jq -c 'to_entries[] | "    \
-	".value |= tostring' FILE | tally load`"
+	"for a JSON object of keys and values, use `jq -c 'to_entries[] | .value |= tostring' FILE | tally load`"
 
 #endif

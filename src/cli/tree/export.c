@@ -123,8 +123,7 @@ static void enclose_top(struct export_job *x)
 	x->top.st_mode &= ~(mode_t)077;
 	x->top.st_uid = owner;
 	(void)fprintf(stderr,
-	    "tally: the copy is closed to other users, because a directory "
-	    "above %s is private\n",
+	    "tally: the copy is closed to other users, because a directory above %s is private\n",
 	    x->prefix);
 }
 
@@ -193,8 +192,8 @@ static void warn_of_unmarked(struct export_job *x, int error)
 		return;
 	x->has_warned = true;
 	(void)fprintf(stderr,
-	    "tally: warning: cannot mark the links and FIFOs in %s as exported "
-	    "(%s); check them before you write there as root\n",
+	    "tally: warning: cannot mark the links and FIFOs in %s as exported (%s); "
+	    "check them before you write there as root\n",
 	    x->path, strerror(error));
 }
 
@@ -466,8 +465,8 @@ static int close_output(struct export_job *x, int status)
 	if (status && x->is_directory)
 		(void)cli_fail(
 		    x->cli, x->path, TALLY_EIO, "the export is incomplete");
-	/* Omit the end-of-archive marker, so that a reader notices the failure.
-	 */
+	/* Omit the end-of-archive marker, so that a reader notices
+	 * the failure. */
 	x->has_failed = status != CLI_DONE;
 	(void)libarchive.write_free(x->archive);
 	if (x->is_private && finish_directory(x) && !status)
@@ -520,8 +519,8 @@ static int check_operands(const struct cli *c)
 	if (c->n_args > 1 || strcmp(word, "-") == 0 || !cli_is_entry(c, word))
 		return bulk_check_order(c, 0, false);
 	(void)tally_fail(&msg, 0,
-	    "the first operand is the destination; use `tally export DIR %s` "
-	    "or `tally dump %s >FILE`, or for everything `tally export ./%s`",
+	    "the first operand is the destination; "
+	    "use `tally export DIR %s` or `tally dump %s >FILE`, or for everything `tally export ./%s`",
 	    word, word, word + (*word == '/'));
 	return cli_misuse(c, word, msg.text);
 }

@@ -116,8 +116,8 @@ static int take_type(
 	const char *target = libarchive.entry_symlink(e);
 
 	if (libarchive.entry_hardlink(e))
-		return refuse(im, "hard links are not imported; create the "
-				  "archive with tar --hard-dereference");
+		return refuse(im,
+		    "hard links are not imported; create the archive with tar --hard-dereference");
 	switch (libarchive.entry_filetype(e)) {
 	case AE_IFREG:
 		r->kind = TALLY_KIND_FILE;
@@ -194,9 +194,10 @@ static int add_file(struct import *im, struct dump_record *r, uint64_t size)
 	int status;
 
 	if (size > (is_blob ? BLOB_SIZE_MAX : TALLY_VALUE_HARD_MAX))
-		return refuse(im, is_blob ? "the file is too large for a blob"
-					  : "the file is too large for a key; "
-					    "import it below /blobs");
+		return refuse(im,
+		    is_blob
+			? "the file is too large for a blob"
+			: "the file is too large for a key; import it below /blobs");
 	r->size = is_blob ? size : 0;
 	/* libarchive notices a truncated archive when it skips the data. */
 	if (loader_is_checking(im->loader))
@@ -310,14 +311,12 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 	else if (libarchive.error_number(im->archive) != EILSEQ)
 		status = fail_archive(im);
 	else if (may_be_dump)
-		status =
-		    refuse(im, "this is not a tar archive; use `tally load` "
-			       "for a dump or the JSON of etcd or Consul, or "
-			       "`tally cp` for one file; " DUMP_FLAT_ADVICE);
+		status = refuse(im,
+		    "this is not a tar archive; "
+		    "use `tally load` for a dump or the JSON of etcd or Consul, or `tally cp` for one file; " DUMP_FLAT_ADVICE);
 	else
-		status =
-		    refuse(im, "this is not a tar archive; use `tally cp` for "
-			       "one file, and decompress a dump first");
+		status = refuse(im,
+		    "this is not a tar archive; use `tally cp` for one file, and decompress a dump first");
 	while (!status && (rc = libarchive.read_next_header(im->archive, &e)) !=
 			      ARCHIVE_EOF) {
 		/* A name that the C locale cannot represent is passed on

@@ -103,14 +103,12 @@ static const char *failure_text(const struct cli *c, int err)
 {
 	switch (err) {
 	case TALLY_ENOTDIR:
-		return "one of its parents is a file or a symbolic link, not a "
-		       "directory";
+		return "one of its parents is a file or a symbolic link, not a directory";
 	case TALLY_EISDIR:
 		return "a directory of that name exists";
 	case TALLY_EEXIST:
 	case TALLY_ENOTREG:
-		return "an entry of another type has that name; remove it "
-		       "first";
+		return "an entry of another type has that name; remove it first";
 	case TALLY_EUNKNOWN:
 		return "no response arrived for the batch that starts here";
 	default:
@@ -255,9 +253,9 @@ int loader_check_private(
 	if (stat_directory(c, r) &&
 	    !(strtoul(cli_field(cli_json(c), "mode"), NULL, 8) & closed))
 		return CLI_DONE;
-	text = tally_format("this directory %s, and would expose what the "
-			    "source protects with mode %04" PRIo64
-			    "; choose a new directory, or change either mode",
+	text = tally_format(
+	    "this directory %s, and would expose what the source protects with mode %04" PRIo64
+	    "; choose a new directory, or change either mode",
 	    why, r->mode);
 	status = bulk_fail(
 	    c, r->key.len ? r->key : tally_bytes_str("/"), TALLY_EPERM, text);
@@ -293,14 +291,13 @@ static int store_top(struct loader *l, const struct dump_record *r)
 	}
 	status = loader_check_private(l->cli, r, "cannot be changed by you");
 	if (!status && r->xattrs.len)
-		(void)fputs("tally: warning: the extended attributes of the "
-			    "top directory were not stored, because you may "
-			    "not change it\n",
+		(void)fputs(
+		    "tally: warning: the extended attributes of the top directory were not stored, "
+		    "because you may not change it\n",
 		    stderr);
 	if (!status && r->has && !l->cli->given[CLI_JSON])
 		(void)fputs(
-		    "tally: warning: the top directory retains its owner "
-		    "and mode, because you may not change them\n",
+		    "tally: warning: the top directory retains its owner and mode, because you may not change them\n",
 		    stderr);
 	return status;
 }
@@ -396,8 +393,8 @@ static void report_failure(struct loader *l)
 	if (n)
 		last = decode_line(l, tally_buf_bytes(&l->last_line)).key;
 	if (l->is_replaying)
-		tally_buf_str(&text, "every entry was stored, but the times of "
-				     "some directories were not set");
+		tally_buf_str(&text,
+		    "every entry was stored, but the times of some directories were not set");
 	else if (n)
 		tally_buf_printf(&text,
 		    "stored the first %" PRIu64 " %s, up to \"%.*s\"", n,
@@ -424,8 +421,8 @@ static void report(struct loader *l, int status)
 
 	bulk_progress_clear(&l->progress);
 	if (l->ignored_owners)
-		(void)fputs("tally: warning: owners were not restored, because "
-			    "only root or an API key can set them\n",
+		(void)fputs(
+		    "tally: warning: owners were not restored, because only root or an API key can set them\n",
 		    stderr);
 	if (status)
 		report_failure(l);

@@ -77,8 +77,7 @@ static int take_owner(const struct cli *c, struct mirror_opts *opts)
 	if (uid == geteuid() && (gid == getegid() || group_member(opts->gid)))
 		return CLI_DONE;
 	return cli_misuse(c, owner,
-	    "only root can give files to another user, or to a group of which "
-	    "it is not a member");
+	    "only root can give files to another user, or to a group of which it is not a member");
 }
 
 static int check_options(const struct cli *c)
@@ -106,8 +105,7 @@ static int check_options(const struct cli *c)
 		return cli_misuse(c, NULL, "--soak requires --health");
 	if (c->given[CLI_CANARY] && c->given[CLI_ONCE])
 		return cli_misuse(c, NULL,
-		    "--canary conflicts with --once, because other hosts wait "
-		    "only for a running mirror");
+		    "--canary conflicts with --once, because other hosts wait only for a running mirror");
 	if (c->given[CLI_LEASE] && !c->given[CLI_ROLLOUT] &&
 	    !c->given[CLI_CANARY])
 		return cli_misuse(c, NULL, "--lease requires --rollout");

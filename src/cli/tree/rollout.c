@@ -97,8 +97,7 @@ static void classify_hosts(struct rollout_progress *s, bool is_early)
 		    cli_field(failed, "host"), cli_field(failed, "directory"),
 		    cli_field(failed, "error"),
 		    cli_flag(failed, "stale") || cli_flag(failed, "stopped")
-			? "; if that mirror is retired, run `tally rollout "
-			  "forget`"
+			? "; if that mirror is retired, run `tally rollout forget`"
 			: "");
 }
 
@@ -113,8 +112,7 @@ static void find_halts(struct rollout_progress *s, const struct target *t)
 			continue;
 		is_halted = true;
 		s->err = tally_fail(&s->msg, TALLY_EPRECOND,
-		    "halted by %s at %s (%s); apply another version, or run "
-		    "`tally rollout resume %s%s`",
+		    "halted by %s at %s (%s); apply another version, or run `tally rollout resume %s%s`",
 		    cli_field(item, "host"), cli_field(item, "time"),
 		    cli_field(item, "error"),
 		    tally_name_prefix(t->space, tally_bytes_str(t->prefix)),
@@ -256,8 +254,7 @@ static int check_known(struct cli *c, const struct target *t)
 	if (s.err != TALLY_ENOTFOUND)
 		return CLI_DONE;
 	return cli_fail(c, c->name, s.err,
-	    "this prefix has no files and no mirrors, so nothing was paused; "
-	    "check its spelling");
+	    "this prefix has no files and no mirrors, so nothing was paused; check its spelling");
 }
 
 /* A prefix that no mirror uses, such as its parent, controls nothing. */
@@ -265,8 +262,8 @@ static void warn_if_unused(struct cli *c, const struct target *t)
 {
 	if (!request_state(c, t) &&
 	    !cJSON_GetArraySize(cJSON_GetObjectItem(cli_json(c), "hosts")))
-		(void)fprintf(stderr, "tally: warning: no mirror of exactly "
-				      "this prefix has reported\n");
+		(void)fprintf(stderr,
+		    "tally: warning: no mirror of exactly this prefix has reported\n");
 }
 
 static bool is_verb(const char *word)

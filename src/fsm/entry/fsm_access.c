@@ -237,8 +237,8 @@ int query_access_name(struct store_txn *t, const struct query_scope *s,
 
 	if (!err)
 		err = access_check_name(caller, &l);
-	/* A file in the way must be replaced, which is checked for that name.
-	 */
+	/* A file in the way must be replaced,
+	 * which is checked for that name. */
 	return err == TALLY_ENOTDIR && path.len ? 0 : err;
 }
 

@@ -71,8 +71,8 @@ static bool value_has_newline(struct tally_bytes value)
 }
 
 /* Like fsm_check_old, but accept a value that differs only by the final newline
- * that echo(1) writes and $(...) removes, or report it in r, which may be NULL.
- */
+ * that echo(1) writes and $(...) removes, or report it in r,
+ * which may be NULL. */
 static int value_check_old(
     const struct cmd *op, const struct fsm_entry *cur, struct cmd_result *r)
 {

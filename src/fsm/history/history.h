@@ -58,8 +58,8 @@ int history_window_narrow(struct store_txn *t, uint32_t tenant,
 
 /* Find the revision that holds the tenant's state at a time, which the caller
  * has checked not to be in the future. Fails with TALLY_ERANGE outside the
- * window, and with TALLY_ECLOCK if a wrong clock has made the time ambiguous.
- */
+ * window, and with TALLY_ECLOCK if a wrong clock has made
+ * the time ambiguous. */
 int history_revision_at(struct store_txn *t, uint32_t tenant, int64_t time_ns,
     int64_t now_ns, uint64_t *out) TALLY_MUST_CHECK;
 
@@ -86,8 +86,8 @@ struct history_view {
 
 	/* Unless skip_max is 0, a cursor that has passed over this many
 	 * consecutive paths sets is_paused and fails with TALLY_EAGAIN. Either
-	 * history_iter_next or a repetition of the query then makes progress.
-	 */
+	 * history_iter_next or a repetition of the query then
+	 * makes progress. */
 	size_t skip_max;
 	size_t skipped; /* by all cursors; the caller may reset these two */
 	bool is_paused;

@@ -22,8 +22,8 @@
  * 2. Only the changes at or below the reader's path are grouped, so the cost is
  *    that of history_find. A save still includes its temporary files elsewhere.
  *
- * The conventions of history.h apply. No replicated state depends on this file.
- */
+ * The conventions of history.h apply. No replicated state depends on
+ * this file. */
 #ifndef TALLY_FSM_HISTORY_EDIT_H
 #define TALLY_FSM_HISTORY_EDIT_H
 

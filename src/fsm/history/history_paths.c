@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Summaries of a revision's changes by path, and batches of paths to compare.
- */
+/* Summaries of a revision's changes by path,
+ * and batches of paths to compare. */
 #include <config.h>
 
 #include "fsm/history/history_paths.h"
@@ -91,8 +91,8 @@ static struct tally_bytes batch_start(
 
 /* Given a key whose path only begins like the top, as "app-old" does with
  * "app", replace it by the first one below the top. prefix is the key of the
- * top, with space for another byte. Returns TALLY_ENOTFOUND if those precede.
- */
+ * top, with space for another byte. Returns TALLY_ENOTFOUND if
+ * those precede. */
 static int skip_sibling(uint8_t *prefix, size_t len, struct tally_bytes *key)
 {
 	if (key->p[len] > '/')

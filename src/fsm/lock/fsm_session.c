@@ -258,8 +258,8 @@ int fsm_op_session(
 		err = fsm_session_load(c, &op->session, &s);
 	if (err)
 		return err;
-	/* The client has seen changes that a rollback of the store has erased.
-	 */
+	/* The client has seen changes that a rollback of the store
+	 * has erased. */
 	if (op->type == CMD_SESSION_RENEW &&
 	    s.s.changes < op->session.min_changes)
 		return TALLY_ESESSION;

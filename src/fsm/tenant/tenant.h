@@ -68,8 +68,8 @@ int fsm_tenant_decode(
 /* Get a tenant in any state. *out is all zero if it has no record. */
 int tenant_get(struct store_txn *t, struct tally_bytes name,
     struct fsm_tenant *out) TALLY_MUST_CHECK;
-/* Likewise, but fail with TALLY_ENOTENANT, and zero *out, unless it is active.
- */
+/* Likewise, but fail with TALLY_ENOTENANT, and zero *out,
+ * unless it is active. */
 int tenant_get_active(struct store_txn *t, struct tally_bytes name,
     struct fsm_tenant *out) TALLY_MUST_CHECK;
 

@@ -22,8 +22,8 @@ static bool is_stored(const struct undo_item *i)
 }
 
 /* Append the targets to out, each as le32 length and record. The proposer has
- * stored the chunks of its preview, which may be outdated, so check them too.
- */
+ * stored the chunks of its preview, which may be outdated,
+ * so check them too. */
 static int targets_copy(
     struct fsm_ctx *c, struct undo_plan *p, struct tally_buf *out)
 {

@@ -72,9 +72,9 @@ enum undo_problem {
 	UNDO_UNRECOVERABLE, /* see invariant 2 */
 	UNDO_NEWER_THAN_BACKUP,
 	UNDO_STORE_FULL, /* only in a preview; the leader decides */
-	UNDO_UNSTORED, /* likewise: a chunk has not been rebuilt from its patch
-			*/
-	UNDO_OUTDATED, /* for this and the next two, see fsm_tree.c */
+	UNDO_UNSTORED,   /* likewise: a chunk has not been rebuilt from
+			  * its patch */
+	UNDO_OUTDATED,   /* for this and the next two, see fsm_tree.c */
 	UNDO_UNSTAGED,
 	UNDO_STAGING_FULL,
 	UNDO_FOREIGN,       /* a listed revision has no change of the tenant */
@@ -173,8 +173,8 @@ void undo_plan_fini(struct undo_plan *p);
 
 /* Make op, a CMD_TREE_COMMIT that carries all its items, ready for
  * undo_plan_make, as the commit does. op then points into targets. Returns 0,
- * also with a problem in *out, or a refusal of the command, or a store error.
- */
+ * also with a problem in *out, or a refusal of the command,
+ * or a store error. */
 int undo_tree_preview(struct store_txn *t, struct cmd *op, int64_t now_ms,
     struct tally_buf *targets, enum undo_problem *out) TALLY_MUST_CHECK;
 

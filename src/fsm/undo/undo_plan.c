@@ -174,8 +174,8 @@ static int was_empty(struct undo_plan *p, const struct undo_item *i, bool *out)
 }
 
 /* If a revert skips all entries of a deleted automatic directory, the directory
- * must not return either. So it, too, is only an ancestor, unless it was empty.
- */
+ * must not return either. So it, too, is only an ancestor,
+ * unless it was empty. */
 static int check_follows_entries(
     struct undo_plan *p, const struct undo_item *i, bool *out)
 {

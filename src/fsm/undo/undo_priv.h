@@ -28,8 +28,8 @@ enum undo_flags {
 	UNDO_IMPLIED = 1 << 10,  /* a directory that loses only its record */
 	UNDO_RELINKED = 1 << 11, /* it moves to another inode */
 	UNDO_HOSTS = 1 << 12,    /* its inode is the host of a family */
-	/* Set by the comparison if the entry or its target has several names.
-	 */
+	/* Set by the comparison if the entry or its target has
+	 * several names. */
 	UNDO_LINKED = 1 << 13,
 };
 

@@ -225,8 +225,8 @@ static int on_revert_change(struct selection *s, const struct history_change *c)
 							     : 0);
 }
 
-/* Select from the revision "first" on, or from the window's start if it is 0.
- */
+/* Select from the revision "first" on, or from the window's start if it
+ * is 0. */
 static int revert_range(struct selection *s, uint64_t first, uint64_t last)
 {
 	const struct history_search search = {.tenant = s->tenant,
@@ -242,8 +242,8 @@ static int revert_range(struct selection *s, uint64_t first, uint64_t last)
 	return err ? err : each_change(s, on_revert_change);
 }
 
-/* Set *is_foreign if the tenant has no change in a range, whatever the filters.
- */
+/* Set *is_foreign if the tenant has no change in a range,
+ * whatever the filters. */
 static int check_foreign(
     struct selection *s, uint64_t first, uint64_t last, bool *is_foreign)
 {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Follows the end of a timeline, and extends it when this node's turn has come.
- */
+/* Follows the end of a timeline, and extends it when this node's turn
+ * has come. */
 #include <config.h>
 
 #include "repo/journal/journal_writer.h"
@@ -550,14 +550,12 @@ static int on_diverged(struct journal_writer *w, const struct writer_facts *f,
 	v->archived = 0; /* none of this history is archived there */
 	if (v->lineage == WRITER_COPY)
 		return tally_fail(msg, TALLY_ESTALE,
-		    "another copy of this cluster writes there; stop that and "
-		    "restart this node, or give this copy its own cluster ID "
-		    "with `tally recover`");
+		    "another copy of this cluster writes there; "
+		    "stop that and restart this node, or give this copy its own cluster ID with `tally recover`");
 	if (f->now_ms - w->diverged_ms >= WATCH_MS)
 		v->next_branch = w->free_branch;
 	return tally_fail(msg, TALLY_ESTALE,
-	    "this node's data was rolled back; a new timeline is about to "
-	    "begin");
+	    "this node's data was rolled back; a new timeline is about to begin");
 }
 
 /* Return to the initial states. Only the counters continue. */

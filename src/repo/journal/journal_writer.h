@@ -78,8 +78,8 @@ struct writer_facts {
 	tally_msec barrier_ms;
 };
 
-/* The writer's state, for the retention worker and for status. A plain value.
- */
+/* The writer's state, for the retention worker and for status.
+ * A plain value. */
 struct writer_view {
 	enum writer_role role;
 	enum writer_lineage lineage;

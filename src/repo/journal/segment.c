@@ -109,8 +109,8 @@ int segment_load(struct repo *r, const struct timeline_id *t, struct segment *s,
 	return err ? err : take_header(r, t, &in, s, msg);
 }
 
-/* Decode an object without recording corruption. Sets *out_stop to fn's result.
- */
+/* Decode an object without recording corruption.
+ * Sets *out_stop to fn's result. */
 static int read_frames(struct repo *r, const struct timeline_id *t,
     const struct segment *known, struct tally_bytes object, segment_frame_fn fn,
     void *arg, int *out_stop, struct tally_errmsg *msg)

@@ -51,8 +51,8 @@ struct timeline {
 int timeline_load(struct repo *r, const struct catalog *c, struct timeline *t,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void timeline_fini(struct timeline *t);
-/* Find out with one listing whether the segments are still exactly those of t.
- */
+/* Find out with one listing whether the segments are still exactly those
+ * of t. */
 int timeline_is_unchanged(struct repo *r, const struct timeline *t, bool *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Get the highest revision at which a segment claims to begin, or 0. This needs

@@ -35,9 +35,8 @@ static int write_failed(const struct build *b, int rc)
 		    tally_err_text(rc));
 	if (rc == TALLY_ENOMEM)
 		return tally_fail(b->msg, rc,
-		    "cannot write %s: out of memory or address space; the "
-		    "store needs twice its size and 512 MiB of the latter "
-		    "(ulimit -v)",
+		    "cannot write %s: out of memory or address space; "
+		    "the store needs twice its size and 512 MiB of the latter (ulimit -v)",
 		    b->dir);
 	return tally_fail(b->msg, rc, "cannot write %s: %s", b->dir,
 	    rc == TALLY_EFULL ? "no space is left" : tally_err_text(rc));

@@ -45,8 +45,8 @@ static const struct tally_bytes none = {NULL, 0};
 struct verification {
 	struct timeline *timeline;
 	const struct tally_buf *verified; /* a set of struct chunk_ref */
-	/* Hashes: of the previous version, of this one, and still to be read.
-	 */
+	/* Hashes: of the previous version, of this one,
+	 * and still to be read. */
 	struct tally_buf previous, current, unread;
 };
 
@@ -333,9 +333,8 @@ static int on_revision(const struct journal_revision *r, void *arg)
 	if (r->revision > p->choice.revision_max)
 		return tally_fail(p->msg, TALLY_ERANGE,
 		    "at that time, cluster %s was beyond revision %" PRIu64
-		    ", at which another was restored from it; to restore that "
-		    "state "
-		    "nevertheless, name the location and use --cluster",
+		    ", at which another was restored from it; "
+		    "to restore that state nevertheless, name the location and use --cluster",
 		    repo_cluster_hex(p->choice.manifest.timeline.cluster).s,
 		    p->choice.revision_max);
 	if (p->verification)
@@ -517,8 +516,7 @@ static int replay(struct repo *r, const struct repo_choice *choice,
 		tally_buf_fini(&p->records[i]);
 	if (err == TALLY_EFULL)
 		tally_fail(msg, err,
-		    "%s has no space for the temporary files of the replay; "
-		    "free some space there",
+		    "%s has no space for the temporary files of the replay; free some space there",
 		    scratch->dir);
 	if (err) {
 		point_close(&p->point);

@@ -26,8 +26,8 @@ struct search {
 	struct repo_choice *choice;
 	bool is_found;
 
-	/* Of the archive: its newest range, and the last revision with a trace.
-	 */
+	/* Of the archive: its newest range, and the last revision with
+	 * a trace. */
 	struct timeline_range newest;
 	uint64_t end;
 	struct timeline_range shown[SHOWN_MAX]; /* a ring */
@@ -109,8 +109,7 @@ static int name_not_found(const struct search *s)
 
 	if (m)
 		return tally_fail(s->msg, TALLY_ENOTFOUND,
-		    "backup \"%.64s\" not found, unless it is one that cannot "
-		    "be read, such as %s: %s",
+		    "backup \"%.64s\" not found, unless it is one that cannot be read, such as %s: %s",
 		    q->name, m->id, m->error.text);
 	return tally_fail(s->msg, TALLY_ENOTFOUND,
 	    "backup \"%.64s\" not found%s%s%s%s; see `tally backup list`",
@@ -124,8 +123,7 @@ static int not_found(const struct search *s)
 	const char *where = s->count == 1 ? s->sites->name : "the location";
 	const char *advice =
 	    q->ancestry && q->ancestry->count
-		? "for a backup of its predecessor, take the ID from `tally "
-		  "backup list`, as in `tally restore ID`"
+		? "for a backup of its predecessor, take the ID from `tally backup list`, as in `tally restore ID`"
 		: "see `tally backup list`";
 	char cluster[64] = "";
 
@@ -138,8 +136,8 @@ static int not_found(const struct search *s)
 		return tally_fail(s->msg, TALLY_ENOTFOUND,
 		    "%s holds no archive%s", where, cluster);
 	if (s->branch)
-		advice = "for one from before the rollback, take its ID from "
-			 "`tally backup list`";
+		advice =
+		    "for one from before the rollback, take its ID from `tally backup list`";
 	if (q->tenant)
 		return tally_fail(s->msg, TALLY_ENOTFOUND,
 		    "%s holds no backups%s with tenant \"%s\"; %s", where,
@@ -266,8 +264,8 @@ static int refuse_clusters(
 		describe(&list[i], &text);
 	}
 	(void)tally_fail(s->msg, 0,
-	    "%zu clusters have used this location; see `tally backup status`, "
-	    "and choose one with %s--cluster: %.*s%s",
+	    "%zu clusters have used this location; "
+	    "see `tally backup status`, and choose one with %s--cluster: %.*s%s",
 	    n, s->query->ancestry ? "--from LOCATION and " : "", (int)text.len,
 	    (const char *)text.p, n > SHOWN_MAX ? ", ..." : "");
 	tally_buf_fini(&text);
@@ -362,11 +360,11 @@ static int find_label_scope(const struct search *s, const char **out)
 			other = *out;
 		*out = m->tenant;
 	}
-	return other ? tally_fail(s->msg, TALLY_EINVAL,
-			   "backups of the tenants \"%s\" and \"%s\" have this "
-			   "label; name the tenant or an ID",
-			   other, *out)
-		     : 0;
+	return other
+		   ? tally_fail(s->msg, TALLY_EINVAL,
+			 "backups of the tenants \"%s\" and \"%s\" have this label; name the tenant or an ID",
+			 other, *out)
+		   : 0;
 }
 
 /* The newer state has the higher revision and the later clock, unless the data
@@ -379,8 +377,8 @@ static int compare_with_archive(
 	    *out_is_newer == (m->state.clock_ns > s->newest.clock_ns))
 		return 0;
 	return tally_fail(s->msg, TALLY_EINVAL,
-	    "the cluster was rolled back, so either backup %s (revision "
-	    "%" PRIu64 ") or the archive (revision %" PRIu64
+	    "the cluster was rolled back, so either backup %s (revision %" PRIu64
+	    ") or the archive (revision %" PRIu64
 	    ") may be meant; name the ID or use --revision",
 	    m->id, m->state.revision, s->newest.last);
 }
@@ -570,9 +568,8 @@ static int check_divergence(const struct search *s, const struct repo_site *at)
 		if (!err && timeline_is_divergent(
 				&t, &at->catalog, list[i].branch, s->branch))
 			err = tally_fail(s->msg, TALLY_EINVAL,
-			    "two copies of this cluster have written here; see "
-			    "`tally backup status`, and choose --timeline %s, "
-			    "which began first, or --timeline %s",
+			    "two copies of this cluster have written here; "
+			    "see `tally backup status`, and choose --timeline %s, which began first, or --timeline %s",
 			    timeline_name(&t.id).s,
 			    timeline_name(&live->timeline).s);
 		timeline_fini(&t);
@@ -649,14 +646,13 @@ static int refuse_point(struct search *s)
 		(void)snprintf(problem, sizeof(problem),
 		    "revision %" PRIu64 " is outside the archive%s",
 		    q->revision,
-		    s->branch ? "; for one from before the rollback, add "
-				"--timeline from `tally backup status`"
-			      : "");
+		    s->branch
+			? "; for one from before the rollback, add --timeline from `tally backup status`"
+			: "");
 	else if (q->time_ns >
 		 s->shown[(s->range_count - 1) % SHOWN_MAX].last_ns)
 		(void)snprintf(problem, sizeof(problem),
-		    "for the newest state, omit the time: %s is outside the "
-		    "archive",
+		    "for the newest state, omit the time: %s is outside the archive",
 		    time);
 	else
 		(void)snprintf(problem, sizeof(problem),
@@ -687,8 +683,7 @@ static int fail_unreachable(
 	const bool is_backup = has_chosen_backup(s);
 
 	return tally_fail(s->msg, TALLY_EAGAIN,
-	    "%s is unreachable, and may hold a newer "
-	    "backup%s%s; bring it back, or name an ID%s%s%s",
+	    "%s is unreachable, and may hold a newer backup%s%s; bring it back, or name an ID%s%s%s",
 	    at->name, is_ahead ? ", such as " : "", is_ahead ? at->head : "",
 	    is_backup ? " (the newest reachable one is " : "",
 	    is_backup ? s->choice->manifest.id : "", is_backup ? ")" : "");
@@ -864,8 +859,7 @@ static int search_newest(struct search *s)
 	if (s->end > s->choice->revision) {
 		(void)snprintf(problem, sizeof(problem),
 		    "the archive reached revision %" PRIu64
-		    ", but objects are missing or corrupt; name a revision or "
-		    "a backup",
+		    ", but objects are missing or corrupt; name a revision or a backup",
 		    s->end);
 		return refuse_range(s, problem);
 	}
@@ -899,8 +893,7 @@ static int search_one(struct search *s)
 	s->is_in_abandoned = false;
 	if (s->is_found)
 		(void)tally_fail(&s->choice->warning, 0,
-		    "this state is from timeline %s, which a rollback has "
-		    "superseded",
+		    "this state is from timeline %s, which a rollback has superseded",
 		    timeline_name(&s->choice->manifest.timeline).s);
 	return err;
 }

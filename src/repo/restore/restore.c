@@ -98,15 +98,13 @@ static int restore_check_empty(
 	while ((e = readdir(d)) != NULL) {
 		if (strcmp(e->d_name, RESTORE_TMP) == 0)
 			return tally_fail(msg, TALLY_ENOTEMPTY,
-			    "%s holds an unfinished restore: remove %s/%s and "
-			    "run it again",
+			    "%s holds an unfinished restore: remove %s/%s and run it again",
 			    data_dir, data_dir, RESTORE_TMP);
 		if (strcmp(e->d_name, ".") != 0 &&
 		    strcmp(e->d_name, "..") != 0 &&
 		    strcmp(e->d_name, "lost+found") != 0)
 			return tally_fail(msg, TALLY_ENOTEMPTY,
-			    "%s is not empty (contains %s); restore into a new "
-			    "directory",
+			    "%s is not empty (contains %s); restore into a new directory",
 			    data_dir, e->d_name);
 		errno = 0;
 	}

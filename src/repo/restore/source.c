@@ -43,8 +43,7 @@ static int open_tar(struct object_store *store, const char *name,
 	err = catalog_load(*out_repo, &c, msg);
 	if (!err && (c.count != 1 || c.items->is_base || c.items->is_file))
 		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "%s is not a backup; if it holds a directory of backups, "
-		    "extract it first",
+		    "%s is not a backup; if it holds a directory of backups, extract it first",
 		    name);
 	if (!err)
 		*out = *c.items;
@@ -111,8 +110,8 @@ int repo_wrapped_point(const char *path, const struct repo_opts *opts,
 		return tally_fail_errno(msg, "open", name);
 	err = repo_unpack(&fd, name, scratch, opts->progress, msg);
 	len = (size_t)snprintf(bare, sizeof(bare), "/proc/self/fd/%d", fd);
-	/* A file that was not copied is opened by its name, for later messages.
-	 */
+	/* A file that was not copied is opened by its name,
+	 * for later messages. */
 	if (!err)
 		err = open_file(NULL,
 		    !is_stdin && !fstat(fd, &st) && st.st_nlink ? path : bare,
@@ -234,8 +233,8 @@ int repo_source_open(const char *from, const struct repo_opts *opts,
 		out->has_cluster = false;
 		if (has_type(from, "/manifest", S_IFREG))
 			err = tally_fail(msg, TALLY_ENOTFOUND,
-			    "%s is only the manifest of a backup; copy the "
-			    "whole location, or use `tally backup download`",
+			    "%s is only the manifest of a backup; "
+			    "copy the whole location, or use `tally backup download`",
 			    from);
 		else
 			err =
@@ -268,8 +267,8 @@ static int check_no_point(
 	return q->kind == REPO_NEWEST
 		   ? 0
 		   : tally_fail(msg, TALLY_EINVAL,
-			 "%s is one backup; to choose a point, name the "
-			 "directory or URL of the backups and the archive",
+			 "%s is one backup; "
+			 "to choose a point, name the directory or URL of the backups and the archive",
 			 from);
 }
 
@@ -314,11 +313,11 @@ static int check_name(
 	    is_data && backup_id_valid(id) && strcmp(id, p->name) != 0;
 
 	free(copy);
-	return is_other ? tally_fail(msg, TALLY_ECORRUPT,
-			      "%s holds another backup, %s; if you want that "
-			      "one, move the file to another directory",
-			      file, p->name)
-			: 0;
+	return is_other
+		   ? tally_fail(msg, TALLY_ECORRUPT,
+			 "%s holds another backup, %s; if you want that one, move the file to another directory",
+			 file, p->name)
+		   : 0;
 }
 
 /* Report whether dir is the directory of one backup. A location is not, even if

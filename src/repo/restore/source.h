@@ -38,8 +38,8 @@ int repo_file_describe(struct object_store *store, const char *name,
     const struct repo_opts *opts, struct manifest *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Like repo_file_point, for a file or FIFO that a user names, or "-" for
- * standard input. It may be compressed, or be in an archive; see repo_unpack.
- */
+ * standard input. It may be compressed, or be in an archive;
+ * see repo_unpack. */
 int repo_wrapped_point(const char *path, const struct repo_opts *opts,
     const struct repo_scratch *scratch, struct manifest *out_manifest,
     struct recovery_point **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;

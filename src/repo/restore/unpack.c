@@ -152,14 +152,13 @@ static int find_member(struct unpack *u, size_t *out)
 		err = fail_to_decode(u, a);
 	else if (rc != ARCHIVE_EOF)
 		err = tally_fail(u->msg, TALLY_EINVAL,
-		    "%s is not a backup, nor a compressed file or a tar "
-		    "archive of one; if another program has encrypted it, "
-		    "decrypt it first",
+		    "%s is not a backup, nor a compressed file or a tar archive of one; "
+		    "if another program has encrypted it, decrypt it first",
 		    u->name);
 	else if (count != 1)
 		err = tally_fail(u->msg, TALLY_EINVAL,
-		    "%s does not hold a single backup; extract it first, and "
-		    "name the directory or file that results",
+		    "%s does not hold a single backup; "
+		    "extract it first, and name the directory or file that results",
 		    u->name);
 	(void)libarchive.read_free(a);
 	return err;

@@ -368,8 +368,7 @@ static void put_source(const struct description *d, const struct repo *r,
 
 	if (is_member && !m->is_base) {
 		tally_buf_printf(out,
-		    " tally backup download %s backup.tar && tally restore "
-		    "--from backup.tar",
+		    " tally backup download %s backup.tar && tally restore --from backup.tar",
 		    m->id);
 		return;
 	}

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The answer to "what could I restore now, and from where?", as one JSON
- * document for the daemon and the CLI. See "Restorable states" in doc/API.md.
- */
+ * document for the daemon and the CLI. See "Restorable states"
+ * in doc/API.md. */
 #ifndef TALLY_REPO_RETENTION_DESCRIBE_H
 #define TALLY_REPO_RETENTION_DESCRIBE_H
 

@@ -449,8 +449,7 @@ int inventory_verify_archive(struct repo *r, struct catalog *c,
 		    msg, TALLY_ECORRUPT, "%s", s->corruption.text);
 	if (!s->range_count)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "the archive has no base snapshot, so nothing can be "
-		    "restored");
+		    "the archive has no base snapshot, so nothing can be restored");
 	if (s->ranges[s->range_count - 1].last < end)
 		return tally_fail(msg, TALLY_ECORRUPT,
 		    "the archive reaches revision %" PRIu64

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* When bases and marks are due, what has expired, and which segments to merge.
- */
+/* When bases and marks are due, what has expired,
+ * and which segments to merge. */
 #include <config.h>
 
 #include "repo/retention/policy.h"
@@ -12,8 +12,8 @@
 
 enum {
 	BASE_JOURNAL_BYTES = 64 << 20, /* justify a new base */
-	/* Reading an object costs about as much as replaying this many bytes.
-	 */
+	/* Reading an object costs about as much as replaying this
+	 * many bytes. */
 	SEGMENT_COST_MIN = 16 << 10,
 	INCOMPLETE_BASE_S = 3600,
 	MERGE_RAW_MAX = 256 << 10, /* of each part */

@@ -151,15 +151,13 @@ static void report_window(
 	if (is_cut && limits->archive_max_age_ns)
 		(void)tally_fail(&worker->report.short_window, 0,
 		    "the archive needs %" PRIu64
-		    " bytes to reach back to %s, but archive.max_bytes is "
-		    "%" PRIu64,
+		    " bytes to reach back to %s, but archive.max_bytes is %" PRIu64,
 		    oldest->archive_bytes, since, limits->archive_max_bytes);
 	else if (worker->is_cut ||
 		 (oldest->limits == limits_id(limits) &&
 		     is_within_window(oldest, f) && limits->archive_max_age_ns))
 		(void)tally_fail(&worker->report.short_window, 0,
-		    "the archive reaches back only to %s, which is less than "
-		    "archive.max_age, because %s",
+		    "the archive reaches back only to %s, which is less than archive.max_age, because %s",
 		    since,
 		    limits->archive_max_bytes
 			? "of archive.max_bytes"
@@ -181,9 +179,8 @@ static bool find_loss(const struct timeline_inventory *s,
 				   old[i].last <= s->ranges[j].last;
 		if (!is_kept)
 			return tally_fail(out, 1,
-			    "objects have disappeared, so some revisions from "
-			    "%" PRIu64 " to %" PRIu64
-			    " can no longer be restored",
+			    "objects have disappeared, so some revisions from %" PRIu64
+			    " to %" PRIu64 " can no longer be restored",
 			    first, old[i].last);
 	}
 	return false;
@@ -239,10 +236,8 @@ static void report_others(struct retention_worker *worker)
 			    branch_start_ns(s->summary.branch));
 		if (s->is_divergent)
 			(void)tally_fail(&r->blocked, 0,
-			    "another copy of this cluster has written timeline "
-			    "%s; if this is the real cluster, stop that copy "
-			    "and run `tally backup prune --from %s --timeline "
-			    "%s`",
+			    "another copy of this cluster has written timeline %s; "
+			    "if this is the real cluster, stop that copy and run `tally backup prune --from %s --timeline %s`",
 			    name.s, worker->repo->location, name.s);
 		if (!s->is_divergent && s->inventory.bytes > largest) {
 			largest = s->inventory.bytes;
@@ -292,8 +287,7 @@ static void report_backups(struct retention_worker *worker)
 			    "backup %s is corrupt: %s", m->id, m->error.text);
 		if (is_blocked && is_unknown && !m->is_file)
 			(void)tally_fail(&r->blocked, 0,
-			    "no space is freed while a backup cannot be read; "
-			    "run `tally backup delete %s`",
+			    "no space is freed while a backup cannot be read; run `tally backup delete %s`",
 			    m->id);
 		if (m->is_trusted &&
 		    (m->status == BACKUP_CORRUPT) != m->is_error_stored)

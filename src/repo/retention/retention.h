@@ -52,8 +52,8 @@ struct retention_report {
 	tally_nsec
 	    divergence_ns; /* when the latest divergent timeline began, or 0 */
 
-	/* The timeline's newest complete backup of all tenants, if has_backup.
-	 */
+	/* The timeline's newest complete backup of all tenants,
+	 * if has_backup. */
 	bool has_backup;
 	struct manifest backup;
 	struct tally_errmsg corrupt; /* a backup that cannot be restored */

@@ -110,8 +110,7 @@ int schedule_parse(
 			text = aliases[i][1];
 	if (!parse_interval(text, out) && !parse_crontab(text, out))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "must be an interval such as 6h or a crontab expression "
-		    "such as '0 2 * * *', not '%s'",
+		    "must be an interval such as 6h or a crontab expression such as '0 2 * * *', not '%s'",
 		    text);
 	if (schedule_next(out, 0) == INT64_MAX)
 		return tally_fail(

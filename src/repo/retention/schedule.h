@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Backup schedules: a fixed interval, or the five fields of crontab(5) in UTC.
- */
+ * Backup schedules: a fixed interval, or the five fields of crontab(5)
+ * in UTC. */
 #ifndef TALLY_REPO_RETENTION_SCHEDULE_H
 #define TALLY_REPO_RETENTION_SCHEDULE_H
 

@@ -456,8 +456,7 @@ int catalog_check_downgrade(const struct repo *r, const struct catalog *c,
 		return 0;
 	return tally_fail(msg, TALLY_EINVAL,
 	    "this cluster's backups are encrypted, but this node has no key; "
-	    "set backup.key_file or backup.passphrase_file, or "
-	    "backup.allow_plaintext to stop encrypting");
+	    "set backup.key_file or backup.passphrase_file, or backup.allow_plaintext to stop encrypting");
 }
 
 int catalog_deleted_id(struct repo *r, const uint8_t *cluster,
@@ -507,8 +506,7 @@ int catalog_check_head(struct repo *r, struct catalog *c,
 	if (err || has_reached(c, cluster, head))
 		return err;
 	return tally_fail(msg, TALLY_ESTALE,
-	    "backup %s has disappeared from %s, so that location was rolled "
-	    "back or has lost objects",
+	    "backup %s has disappeared from %s, so that location was rolled back or has lost objects",
 	    head, r->location);
 }
 

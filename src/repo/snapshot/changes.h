@@ -3,8 +3,8 @@
  * The ranges of keys in which a store may differ from an earlier revision.
  *
  * They come from the change feed, which does not name every record that a
- * change writes. They are therefore only a hint, which the caller must verify.
- */
+ * change writes. They are therefore only a hint,
+ * which the caller must verify. */
 #ifndef TALLY_REPO_CHANGES_H
 #define TALLY_REPO_CHANGES_H
 

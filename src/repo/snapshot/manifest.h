@@ -65,8 +65,8 @@ struct manifest {
 	 * are set, and an unauthenticated timeline, which may be zero. */
 	bool is_trusted;
 	uint32_t branch; /* of its timeline */
-	/* It is unreadable only because the reader has a key, and it has none.
-	 */
+	/* It is unreadable only because the reader has a key,
+	 * and it has none. */
 	bool is_refused_plaintext;
 	/* Not objects, but ID/data (tar.h) beside ID/manifest.json, as left by
 	 * copying a backup's directory out of a mount. */

@@ -61,8 +61,8 @@ int snapshot_check_state(struct repo *r, const struct manifest *m,
 int snapshot_check_point(
     struct recovery_point *p, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* The scan and get_chunk of struct recovery_point, for a manifest with layers.
- */
+/* The scan and get_chunk of struct recovery_point,
+ * for a manifest with layers. */
 int snapshot_scan(struct repo *r, const struct manifest *m,
     recovery_record_fn fn, void *arg,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -42,8 +42,8 @@ int snapshot_scan(struct repo *r, const struct manifest *m,
 	return err;
 }
 
-/* Fail with TALLY_ENODATA if a base lacks this chunk because the cluster did.
- */
+/* Fail with TALLY_ENODATA if a base lacks this chunk because
+ * the cluster did. */
 static int check_lost(struct repo *r, const struct manifest *m,
     const uint8_t *hash, struct tally_errmsg *msg)
 {

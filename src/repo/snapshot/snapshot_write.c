@@ -183,8 +183,8 @@ static int put_blob(struct writing *w, const uint8_t *hash)
 	return 0;
 }
 
-/* Store the blob chunks and the index of the layer, which becomes the newest.
- */
+/* Store the blob chunks and the index of the layer,
+ * which becomes the newest. */
 static int put_layer(struct writing *w, size_t pages_len)
 {
 	const size_t count =

@@ -173,8 +173,7 @@ static int read_headers(
 		return tally_fail(
 		    msg, TALLY_ENOTSUP, "%s is not a tar file", s->name);
 	return tally_fail(msg, TALLY_ECORRUPT,
-	    "%s is corrupt: it is truncated or has an invalid header at byte "
-	    "%" PRIu64,
+	    "%s is corrupt: it is truncated or has an invalid header at byte %" PRIu64,
 	    s->name, MIN(at, s->size));
 }
 

@@ -75,12 +75,10 @@ int dump_check_key(struct tally_bytes key, struct tally_errmsg *msg)
 
 	if (err == TALLY_ENAMETOOLONG)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "a key may have at most %d bytes, and each of its "
-		    "components at most %d",
+		    "a key may have at most %d bytes, and each of its components at most %d",
 		    TALLY_PATH_MAX, TALLY_NAME_MAX);
 	return err ? tally_fail(msg, TALLY_EINVAL,
-			 "a key must be a relative path without NUL and "
-			 "without empty, \".\" or \"..\" components")
+			 "a key must be a relative path without NUL and without empty, \".\" or \"..\" components")
 		   : 0;
 }
 
@@ -383,8 +381,7 @@ static int add_xattr(struct object *parent, struct tally_bytes text)
 		return o.err;
 	if (!dump_has_xattr(name) || memchr(name.p, 0, name.len))
 		return tally_fail(o.msg, TALLY_EINVAL,
-		    "the name of an extended attribute must start with "
-		    "\"user.\", but not with \"user.tally.\"");
+		    "the name of an extended attribute must start with \"user.\", but not with \"user.tally.\"");
 	tally_buf_reset(&block);
 	if (entry_xattr_set(tally_buf_bytes(&d->xattrs), name, value, &block))
 		o.err = tally_fail(o.msg, TALLY_EINVAL,

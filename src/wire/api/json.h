@@ -25,8 +25,8 @@ struct tally_json_iter {
 	struct tally_bytes name;  /* with its quotes; objects only */
 	struct tally_bytes value; /* valid JSON text */
 	bool is_object;
-	bool is_complete; /* the container ended, and only white space followed
-			   */
+	bool is_complete; /* the container ended,
+			   * and only white space followed */
 };
 
 /* Advance to the next element. Returns false at the end or on a syntax error;

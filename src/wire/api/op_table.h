@@ -40,22 +40,21 @@ SCHEMA(common,
     ARG(min_revision, U64, 0, "wait until this revision is readable",
         .needs = OP_READ_OPTIONS)
     ARG(point, TEXT, ARG_POINT,
-        "read a past state: a revision, a time (UTC by default), a relative time "
-        "such as 10m-ago, or a backup's ID or label", .needs = OP_POINT)
+        "read a past state: "
+        "a revision, a time (UTC by default), a relative time such as 10m-ago, or a backup's ID or label", .needs = OP_POINT)
     ARG(rebuild, BOOL, 0,
         "read the backup that point names, even if the history covers it",
         .needs = OP_POINT)
     ARG(ino, U64, 0, "inode number that the entry must have", .needs = OP_INO)
     ARG(at, U64, 0,
-        "inode number that the path is relative to; an empty path means that "
-        "inode", .needs = OP_INO)
+        "inode number that the path is relative to; an empty path means that inode", .needs = OP_INO)
     ARG(parent, U64, 0, "inode number that its directory must have",
         .needs = OP_PARENT)
     ARG(space, ENUM, 0, "the namespace", .choices = "keys|cache|blobs|events",
         .needs = OP_SPACE)
     ARG(perm, OCTAL, 0, "permission bits", .needs = OP_PERM)
-    ARG(strict_perm, BOOL, 0, "refuse to write to an existing entry unless it "
-        "has perm and the owner that a new one would have", .needs = OP_PERM)
+    ARG(strict_perm, BOOL, 0,
+        "refuse to write to an existing entry unless it has perm and the owner that a new one would have", .needs = OP_PERM)
     ARG(uid, U64, 0, "owner", .max = UINT32_MAX - 1, .needs = OP_OWNER)
     ARG(gid, U64, 0, "group", .max = UINT32_MAX - 1, .needs = OP_OWNER)
     ARG(id, BYTES, 0, "idempotency key", .max = CMD_IDEM_MAX,
@@ -116,10 +115,10 @@ OP(cas,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_IF_MATCH, .cli = "cas",
     .ctl = "ctl/cas",
     .help = "compare and swap",
-    .details = "Fails with TALLY_ECOMPARE if the entry differs, and with "
-        "TALLY_ENOKEY if it does not exist. The new value keeps a newline that "
-        "the comparison ignored. JSON is compared exactly by default. Without "
-        "ttl, the entry's time to live is removed, or in the cache reset.",
+    .details = "Fails with TALLY_ECOMPARE if the entry differs, and with TALLY_ENOKEY if it does not exist. "
+        "The new value keeps a newline that the comparison ignored. "
+        "JSON is compared exactly by default. "
+        "Without ttl, the entry's time to live is removed, or in the cache reset.",
     .result = REVISION_RESULT)
 
 OP(cad,
@@ -173,9 +172,8 @@ OP(txn,
     .flags = OP_TENANT | OP_GROWS | OP_OWNER | OP_PERM, .cli = "txn",
     .ctl = "ctl/txn",
     .help = "run several operations atomically",
-    .details = "If a step fails, nothing changes; a get that finds no value "
-        "is not a failure. If a condition is false and there is no else "
-        "branch, fails with TALLY_ECOMPARE.",
+    .details = "If a step fails, nothing changes; a get that finds no value is not a failure. "
+        "If a condition is false and there is no else branch, fails with TALLY_ECOMPARE.",
     .result = "{succeeded, revision, results: [{data?, revision, version} or "
         "{error, code}]}")
 
@@ -216,8 +214,7 @@ OP(watch_progress,
     .routes = {V1 "watch/progress"}, .methods = OP_POST, .role = OP_READONLY,
     .flags = OP_TENANT | OP_OWN_BUCKET,
     .help = "make a watch on this node report its progress now",
-    .details = "The watch sends every change up to revision, and then a "
-        "progress line.",
+    .details = "The watch sends every change up to revision, and then a progress line.",
     .result = "{revision}")
 
 #undef SECTION
@@ -247,15 +244,14 @@ OP(fs_read,
     PATH_OR_ROOT_ARG
     ARG(hide_private, BOOL, 0, "omit the contents of a private entry")
     ARG(with_head, BOOL, 0,
-        "in a binary response, follow a list of one chunk with up to 128 KiB "
-        "of its content, if the node can read that promptly"),
+        "in a binary response, follow a list of one chunk with up to 128 KiB of its content, "
+        "if the node can read that promptly"),
     .routes = {V1 "fs/read"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
     .flags = ON_FILE | OP_IF_CHANGED | OP_POINT,
     .help = "read the attributes and the contents of an entry",
-    .details = "The contents are a value, a link target or a blob's chunk "
-        "list. An entry is private if its mode, or that of a directory above "
-        "it, keeps other users from reading it.",
+    .details = "The contents are a value, a link target or a blob's chunk list. "
+        "An entry is private if its mode, or that of a directory above it, keeps other users from reading it.",
     .result = "{attr: ATTRIBUTES, data?, private?}")
 
 OP(fs_list,
@@ -281,8 +277,7 @@ OP(fs_write,
     ARG(ino_seed, U64, 0,
         "random number from which a new file's inode number is derived")
     ARG(setattr, BOOL, 0,
-        "atomically apply perm, uid, gid, the times and ttl, even to an "
-        "existing file")
+        "atomically apply perm, uid, gid, the times and ttl, even to an existing file")
     TIME_ARGS,
     .routes = {V1 "fs/write"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | CREATES | OP_IF_MATCH | OP_RAW_BODY,
@@ -341,8 +336,8 @@ OP(fs_rename,
     .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
     .help = "rename a file or directory atomically",
     .details = "Fails with TALLY_EXDEV for more than 100000 entries.",
-    .result = "ATTRIBUTES or {revision}; the latter if nothing has moved, or "
-        "for a directory without a record")
+    .result = "ATTRIBUTES or {revision}; "
+        "the latter if nothing has moved, or for a directory without a record")
 
 OP(fs_link,
     ARG(from, PATH, ARG_OPERAND | ARG_TARGET,
@@ -352,8 +347,8 @@ OP(fs_link,
     .routes = {V1 "fs/link"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
     .help = "give a key or blob another name (a hard link)",
-    .details = "A change through one name applies to all of them. Fails with "
-        "TALLY_EMLINK if the file has 128 names.",
+    .details = "A change through one name applies to all of them. "
+        "Fails with TALLY_EMLINK if the file has 128 names.",
     .result = "ATTRIBUTES")
 
 OP(fs_symlink,
@@ -393,8 +388,7 @@ OP(fs_xattr_get,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
     .flags = ON_FILE | OP_METADATA | OP_POINT,
     .help = "read extended attributes",
-    .result = "application/octet-stream; the raw value, or NUL-terminated "
-        "names")
+    .result = "application/octet-stream; the raw value, or NUL-terminated names")
 
 #define XATTR_ARGS \
     ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry") \
@@ -432,8 +426,8 @@ OP(fs_lock,
     ARG(start, U64, 0, "first byte of an fcntl lock")
     ARG(end, U64, 0, "last byte; omit both to lock the whole file")
     ARG(pid, U64, 0, "process ID to report", .max = UINT32_MAX)
-    ARG(reclaim, U64, 0, "an expired session that held this lock; refuse "
-        "if a conflicting one was granted since", .min = 1)
+    ARG(reclaim, U64, 0,
+        "an expired session that held this lock; refuse if a conflicting one was granted since", .min = 1)
     ARG(wait, U64, 0, "number of a queued request, unique in the session"),
     .routes = {V1 "fs/lock"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE,
@@ -508,9 +502,9 @@ OP(lock_revoke,
     .routes = {V1 "lock/revoke"}, .methods = OP_POST, .role = OP_ADMIN,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE, .for_tenants = true,
     .help = "take a lock away from its holder",
-    .details = "The session, which must hold the lock, is fenced at once and "
-        "cannot be renewed. All its locks are freed when the holder closes it, "
-        "or when its lease of ttl seconds ends. They cannot be reclaimed.",
+    .details = "The session, which must hold the lock, is fenced at once and cannot be renewed. "
+        "All its locks are freed when the holder closes it, or when its lease of ttl seconds ends. "
+        "They cannot be reclaimed.",
     .result = "{ttl}")
 
 OP(lock_wait,
@@ -679,9 +673,8 @@ OP(fs_topic,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
     .flags = OP_TENANT | OP_SPACE | OP_METADATA,
     .help = "read a topic as a file of lines",
-    .result = "application/octet-stream; binary attributes, u64 positions of "
-        "the oldest byte, the end and the first byte returned, and the "
-        "bytes")
+    .result = "application/octet-stream; "
+        "binary attributes, u64 positions of the oldest byte, the end and the first byte returned, and the bytes")
 
 #undef SECTION
 #define SECTION "Bulk data"
@@ -697,8 +690,8 @@ OP(dump,
     .flags = OP_TENANT | OP_POINT | OP_SPACE | OP_ALL_SPACES, .cli = "dump",
     .is_download = true,
     .help = "print keys and blobs as JSON lines",
-    .details = "Everything is from one revision. The dump is complete only if "
-        "its last line has the type end.",
+    .details = "Everything is from one revision. "
+        "The dump is complete only if its last line has the type end.",
     .result = "lines of RECORD; see \"Dump\" in FORMAT.md")
 
 OP(load,
@@ -708,10 +701,9 @@ OP(load,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_SPACE | OP_RAW_BODY,
     .cli = "load",
     .help = "store a batch of entries atomically",
-    .details = "A batch has at most 128 steps: two for a file or directory, "
-        "three for another entry, and one for each extended attribute. Only "
-        "administrators and API keys can set owners, and only the former the "
-        "set-ID bits of files.",
+    .details = "A batch has at most 128 steps: "
+        "two for a file or directory, three for another entry, and one for each extended attribute. "
+        "Only administrators and API keys can set owners, and only the former the set-ID bits of files.",
     .result = "{revision, entries, ignored_owners}")
 
 #include "wire/api/op_table_apply.h"
@@ -734,18 +726,16 @@ OP(key_create,
         .max = APIKEY_ALLOW_MAX - 1)
     ARG(ttl, U64, ARG_SECONDS, "seconds until the key expires",
         .max = 315360000)
-    ARG(backups, BOOL, 0, "also create, list and verify backups, and download "
-        "encrypted ones")
-    ARG(owner, TEXT, ARG_NUMBER_OK, "act only as this user and group, "
-        "within the file modes", .min = 1, .max = 256,
+    ARG(backups, BOOL, 0, "also create, list and verify backups, and download encrypted ones")
+    ARG(owner, TEXT, ARG_NUMBER_OK,
+        "act only as this user and group, within the file modes", .min = 1, .max = 256,
         .placeholder = "USER[:GROUP]"),
     .routes = {V1 "admin/api/create"}, .methods = OP_POST, .role = OP_ADMIN,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "key create",
     .ctl = "ctl/key/create", .returns_secret = true,
     .help = "create an API key",
-    .details = "The key is shown only once. owner is UID[:GID] in numbers; the "
-        "GID defaults to the UID. Neither owner nor backups suits the role "
-        "admin, and backups needs the tenant default and no prefix.",
+    .details = "The key is shown only once. owner is UID[:GID] in numbers; the GID defaults to the UID. "
+        "Neither owner nor backups suits the role admin, and backups needs the tenant default and no prefix.",
     .for_tenants = true,
     .result = "{key: string, id}")
 
@@ -819,8 +809,7 @@ OP_NO_ARGS(alias_create,
     .routes = {V1 "alias/set"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "alias create",
     .help = "create an alias of the caller's API key",
-    .details = "An alias has the rights of its key and is revoked with it. A "
-        "key can have 16 aliases.",
+    .details = "An alias has the rights of its key and is revoked with it. A key can have 16 aliases.",
     .result = "{alias, id}")
 
 OP_NO_ARGS(alias_list,
@@ -884,8 +873,8 @@ OP(tenant_clear,
     .routes = {V1 "admin/tenant/clear"}, .methods = OP_POST, .role = OP_ADMIN,
     .flags = OP_TENANT, .slow = true, .cli = "clear", .ctl = "ctl/tenant/clear",
     .help = "delete a tenant's keys, cache, blobs and events",
-    .details = "Its API keys and limits remain. Entries are deleted in "
-        "batches; repeat the request if it is interrupted.",
+    .details = "Its API keys and limits remain. "
+        "Entries are deleted in batches; repeat the request if it is interrupted.",
     .for_tenants = true,
     .result = "{deleted, revision}")
 
@@ -913,9 +902,9 @@ OP_NO_ARGS(ping,
     .routes = {V1 "ping"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "ping",
     .help = "check the connection and the credentials",
-    .details = "entity is the client's role. confined is true for an API key "
-        "that sees only its tenant, and private if this listener serves "
-        "administrative operations.",
+    .details = "entity is the client's role. "
+        "confined is true for an API key that sees only its tenant, "
+        "and private if this listener serves administrative operations.",
     .for_tenants = true,
     .result = "{status, entity, node-badge-id, leader, uptime, tenant, prefix, "
         "confined, private}")
@@ -987,11 +976,10 @@ OP(scrub,
     .routes = {V1 "admin/scrub"}, .methods = OP_POST, .role = OP_ADMIN,
     .slow = true, .cli = "scrub", .ctl = "ctl/scrub",
     .help = "verify this node's store, log and chunks now",
-    .details = "Corrupt chunks are fetched from another member. A member with "
-        "a corrupt store or log restarts to repair itself, which closes the "
-        "connection; a single node with a corrupt store exits. It also checks "
-        "that this node's backup locations hold every object that the backups "
-        "and the archive need.",
+    .details = "Corrupt chunks are fetched from another member. "
+        "A member with a corrupt store or log restarts to repair itself, which closes the connection; "
+        "a single node with a corrupt store exits. "
+        "It also checks that this node's backup locations hold every object that the backups and the archive need.",
     .result = SCRUB_RESULT)
 
 OP_NO_ARGS(scrub_status,
@@ -1013,10 +1001,10 @@ OP(compact,
     .routes = {V1 "admin/compact"}, .methods = OP_POST, .role = OP_ADMIN,
     .slow = true, .cli = "compact", .ctl = "ctl/compact",
     .help = "return the stores' free space to the file system",
-    .details = "Members are compacted one at a time. Each needs space for a "
-        "copy of its live data in the file system, outside the "
-        "store, and also truncates its Raft log. While a node makes its "
-        "copy, its clients' writes wait, and so do reads of newer data.",
+    .details = "Members are compacted one at a time. "
+        "Each needs space for a copy of its live data in the file system, outside the store, "
+        "and also truncates its Raft log. "
+        "While a node makes its copy, its clients' writes wait, and so do reads of newer data.",
     .result = COMPACT_RESULT)
 
 OP_NO_ARGS(compact_status,

@@ -7,12 +7,11 @@ OP(apply,
     ARG(prefix, BYTES, ARG_REQUIRED | ARG_TARGET,
         "the directory, with a final slash", .min = 1,
         .max = TALLY_PATH_MAX + 1)
-    ARG(records, BYTES, ARG_BODY, "entries and removals, one per line, in "
-        "ascending order", .max = 16 << 20)
-    ARG(expect, TEXT, 0, "the digest that dump has reported with base; "
-        "required to commit", .max = 64)
-    ARG(step, ENUM, 0, "commit (default), stage the records for a later "
-        "commit, discard those, or commit removals without expect",
+    ARG(records, BYTES, ARG_BODY,
+        "entries and removals, one per line, in ascending order", .max = 16 << 20)
+    ARG(expect, TEXT, 0, "the digest that dump has reported with base; required to commit", .max = 64)
+    ARG(step, ENUM, 0, "commit (default), stage the records for a later commit, discard those, "
+        "or commit removals without expect",
         .choices = "commit|stage|discard|remove")
     ARG(stage, TEXT, 0, "a unique name for the staged records", .min = 1,
         .max = 64)
@@ -23,10 +22,10 @@ OP(apply,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_SPACE | OP_RAW_BODY,
     .cli = "apply",
     .help = "change a directory in one revision, unless it has changed",
-    .details = "A request holds up to 1 MiB of entries, or one entry, and up "
-        "to 128 blobs. Stage any more first. Staged records are invisible, "
-        "and expire 15 minutes after the last request. A dry run takes all "
-        "records in one request, and needs no chunks.",
+    .details = "A request holds up to 1 MiB of entries, or one entry, and up to 128 blobs. "
+        "Stage any more first. "
+        "Staged records are invisible, and expire 15 minutes after the last request. "
+        "A dry run takes all records in one request, and needs no chunks.",
     .result = "{added?: integer, changed?: integer, removed?: integer, "
         "expired?: integer, skipped?: integer, revision?, undo?: bytes, "
         "refusal?: bytes, pause_warning?: string}")

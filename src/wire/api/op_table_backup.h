@@ -22,23 +22,22 @@ OP(backup_new,
     .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .flags = BACKUP_USERS,
     .cli = "backup create", .ctl = "backups/new",
     .help = "create and verify a backup",
-    .details = "The backup includes every acknowledged write, unless "
-        "consistency is local. A node runs one backup at a time for "
-        "administrators, and one for other clients. An "
-        "incremental backup becomes a full one if it has no usable parent.",
+    .details = "The backup includes every acknowledged write, unless consistency is local. "
+        "A node runs one backup at a time for administrators, and one for other clients. "
+        "An incremental backup becomes a full one if it has no usable parent.",
     .result = "MANIFEST or {id}; the latter with async, and status 202")
 
 OP(backup_list,
-    ARG(only, TEXT, 0, "list only the newest backup with this ID or label, if "
-        "any; with an ID, latest is not determined", .min = 1, .max = 255),
+    ARG(only, TEXT, 0, "list only the newest backup with this ID or label, if any; "
+        "with an ID, latest is not determined", .min = 1, .max = 255),
     .routes = {V1 "backups"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_NO_PREFIX | OP_ANY_TENANT | BACKUP_USERS,
     .cli = "backup list",
     .help = "list backups, oldest first",
-    .details = "Covers all reachable members and the S3 location. An API key "
-        "needs the admin role or backups. "
-        "latest is this cluster's newest complete "
-        "backup of all tenants; latest_error says why it cannot be determined.",
+    .details = "Covers all reachable members and the S3 location. "
+        "An API key needs the admin role or backups. "
+        "latest is this cluster's newest complete backup of all tenants; "
+        "latest_error says why it cannot be determined.",
     .result = "{backups: [{MANIFEST..., location} or {PROGRESS..., "
         "location}], cluster_id, unreachable?: [string], latest?: string, "
         "latest_error?: string, warning?: string}")
@@ -47,8 +46,8 @@ OP_NO_ARGS(backup_survey,
     .routes = {V1 "admin/restorable"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = BACKUP_USERS, .slow = true, .cli = "backup status",
     .help = "show what could be restored now, and from where",
-    .details = "Checks that every needed object exists in the locations of "
-        "all members. See \"Restorable states\".",
+    .details = "Checks that every needed object exists in the locations of all members. "
+        "See \"Restorable states\".",
     .result = "{cluster_id, restorable: boolean, damaged: boolean, "
         "locations: [LOCATION], newest: [NEWEST]}")
 
@@ -72,14 +71,12 @@ OP(backup_verify,
     .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = BACKUP_USERS, .slow = true, .cli = "backup verify",
     .help = "verify every byte of a backup",
-    .details = "Fails with TALLY_ECORRUPT, names the corrupt object and marks "
-        "every backup that needs it.",
+    .details = "Fails with TALLY_ECORRUPT, names the corrupt object and marks every backup that needs it.",
     .result = "{ok, id, revision, parts: integer, entries, bytes, size, "
         "data_hash, sha256: string, warning?: string}")
 
 #define PROGRESS_RESULT \
-    "{step, unit, done, total}; total is 0 if it is unknown, and step is " \
-    "empty if nothing is running"
+    "{step, unit, done, total}; total is 0 if it is unknown, and step is empty if nothing is running"
 
 OP(backup_verify_status,
     BACKUP_ARG,
@@ -94,11 +91,10 @@ OP(backup_data,
     .flags = OP_RANGE | OP_IF_RANGE | OP_BACKUP_KEY,
     .is_download = true,
     .help = "download a backup",
-    .details = "The ETag is the backup's ID. To resume the download of latest "
-        "or of a label, send it in If-Range. Only an administrator can "
-        "download a backup that is not encrypted.",
-    .result = "application/x-tar; a self-contained tar file, also for an "
-        "incremental backup")
+    .details = "The ETag is the backup's ID. "
+        "To resume the download of latest or of a label, send it in If-Range. "
+        "Only an administrator can download a backup that is not encrypted.",
+    .result = "application/x-tar; a self-contained tar file, also for an incremental backup")
 
 OP(backup_diff,
     ARG(old, TEXT, ARG_OPERAND, "a backup's ID or label, or latest",
@@ -110,8 +106,7 @@ OP(backup_diff,
     .routes = {V1 "admin/diff"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_TENANT | OP_BACKUP_GROUP, .slow = true, .cli = "backup diff",
     .help = "list a tenant's entries that differ between two backups",
-    .details = "Compares the type, contents, mode, owner, expiry and extended "
-        "attributes.",
+    .details = "Compares the type, contents, mode, owner, expiry and extended attributes.",
     .result = "{old: string, new: string, changes: [{space, path, change: "
         "added|deleted|modified, kind}], more}")
 
@@ -120,16 +115,15 @@ OP(backup_delete,
     .routes = {V1 "backups/{id}"}, .methods = OP_DELETE, .role = OP_ADMIN,
     .cli = "backup delete",
     .help = "delete a backup",
-    .details = "Other backups remain complete. The space is freed shortly "
-        "afterwards.",
+    .details = "Other backups remain complete. The space is freed shortly afterwards.",
     .result = "{deleted: boolean, id, warning?: string}")
 
 OP(restore,
-    ARG(from, TEXT, ARG_POSITIONAL, "a point in time, or an absolute path or "
-        "s3:// URL that the daemon can read", .group = 1,
+    ARG(from, TEXT, ARG_POSITIONAL,
+        "a point in time, or an absolute path or s3:// URL that the daemon can read", .group = 1,
         .aliases = "point", .placeholder = "POINT")
-    ARG(path, BYTES, ARG_POSITIONAL, "restore only this entry and everything "
-        "below it", .min = 1, .max = TALLY_PATH_MAX + 1, .group = 3)
+    ARG(path, BYTES, ARG_POSITIONAL,
+        "restore only this entry and everything below it", .min = 1, .max = TALLY_PATH_MAX + 1, .group = 3)
     ARG(upload, TEXT, 0, "the name of a completed upload", .group = 1)
     ARG(warning, TEXT, 0, "a warning about the upload, to add to the result",
         .max = 1024)
@@ -138,14 +132,13 @@ OP(restore,
     ARG(tenant, TENANT, 0, "restore only this tenant")
     ARG(prefix, BYTES, 0, "the same as path", .min = 1,
         .max = TALLY_PATH_MAX + 1, .group = 3)
-    ARG(saved, TEXT, 0, "a backup of the current data, in case the history "
-        "cannot retain what is overwritten", .max = 256)
-    ARG(allow_plaintext, BOOL, 0, "accept an unencrypted path, URL or upload "
-        "although the cluster has a backup key")
-    ARG(skip_conflicts, BOOL, 0, "leave entries that have a conflict, "
-        "such as locked ones, and paths that the history does not cover")
-    ARG(force, BOOL, 0, "restore into a tenant although the source has a "
-        "different one of that name")
+    ARG(saved, TEXT, 0,
+        "a backup of the current data, in case the history cannot retain what is overwritten", .max = 256)
+    ARG(allow_plaintext, BOOL, 0,
+        "accept an unencrypted path, URL or upload although the cluster has a backup key")
+    ARG(skip_conflicts, BOOL, 0,
+        "leave entries that have a conflict, such as locked ones, and paths that the history does not cover")
+    ARG(force, BOOL, 0, "restore into a tenant although the source has a different one of that name")
     ARG(dry_run, BOOL, 0, "only list what would change")
     ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
     .routes = {V1 "restore"}, .methods = OP_POST, .role = OP_ADMIN,
@@ -153,15 +146,15 @@ OP(restore,
     .flags = OP_TENANT | OP_NO_PREFIX | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .may_lack_tenant = true, .ctl = "ctl/restore",
     .help = "restore keys and blobs into the running cluster",
-    .details = "Makes all changes visible under one revision, which the "
-        "command in undo reverts. A point outside the history comes from a "
-        "backup or the archive. Without tenant, path or X-Tally-Tenant, it "
-        "restores every tenant that the source covers. Missing tenants are "
-        "created with their limits. Otherwise API keys, limits, "
-        "events and the cache are not changed. Lost chunks of the blobs in "
-        "the scope are repaired; lost_chunks counts those that remain lost. "
-        "If any does, the rest is restored and the request fails with "
-        "TALLY_ECORRUPT, unless it is a dry run. "
+    .details = "Makes all changes visible under one revision, which the command in undo reverts. "
+        "A point outside the history comes from a backup or the archive. "
+        "Without tenant, path or X-Tally-Tenant, it restores every tenant that the source covers. "
+        "Missing tenants are created with their limits. "
+        "Otherwise API keys, limits, events and the cache are not changed. "
+        "Lost chunks of the blobs in the scope are repaired; "
+        "lost_chunks counts those that remain lost. "
+        "If any does, the rest is restored and the request fails with TALLY_ECORRUPT, "
+        "unless it is a dry run. "
         "api_keys lists the valid API keys of the tenants in the scope. "
         "There is a warning only if something needs attention.",
     .result = "{source, source_revision, cluster_id, time: string, age_s, "
@@ -182,19 +175,18 @@ OP(restore_upload,
     ARG(upload, TEXT, ARG_REQUIRED, "a name that the client chooses",
         .max = 64)
     ARG(offset, U64, 0, "the position of the data in the file")
-    ARG(data, BYTES, ARG_BODY | ARG_SECRET, "a piece of a backup's data "
-        "file", .max = 1 << 20),
+    ARG(data, BYTES, ARG_BODY | ARG_SECRET, "a piece of a backup's data file", .max = 1 << 20),
     .routes = {V1 "restore/upload"}, .methods = OP_POST, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_NO_PREFIX | OP_RAW_BODY | OP_OWN_BUCKET,
     .may_lack_tenant = true,
     .help = "upload a backup for one restore",
-    .details = "Send the pieces in order, and all requests to one node. The "
-        "node retains one upload, until it is used or ten minutes have passed.",
+    .details = "Send the pieces in order, and all requests to one node. "
+        "The node retains one upload, until it is used or ten minutes have passed.",
     .result = "{status}")
 
 OP(backup_drill,
-    ARG(id, TEXT, ARG_POSITIONAL, "a backup ID or label (default: the latest "
-        "backup, and then the archive)")
+    ARG(id, TEXT, ARG_POSITIONAL,
+        "a backup ID or label (default: the latest backup, and then the archive)")
     ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),
     .routes = {V1 "admin/drill"}, .methods = OP_POST, .role = OP_ADMIN,
     .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
@@ -215,19 +207,18 @@ OP_NO_ARGS(backup_accept,
     .role = OP_ADMIN, .cli = "backup accept",
     .ctl = "ctl/accept-backup-loss",
     .help = "continue without a missing backup volume or backup",
-    .details = "This node forgets the volume that is not mounted and the "
-        "backup that has disappeared, and uses its locations as they are now. "
+    .details = "This node forgets the volume that is not mounted and the backup that has disappeared, "
+        "and uses its locations as they are now. "
         "Nothing is deleted.",
     .result = "{status, message}")
 
 OP(archive_ranges,
-    ARG(verify, BOOL, 0, "also read every object; a corrupt one fails the "
-        "request and raises the alarm archive_hole"),
+    ARG(verify, BOOL, 0, "also read every object; "
+        "a corrupt one fails the request and raises the alarm archive_hole"),
     .routes = {V1 "archive/ranges"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | BACKUP_USERS, .slow = true,
     .help = "list the times and revisions that can be restored",
-    .details = "Covers this cluster's timeline, oldest first. There is a gap "
-        "between consecutive ranges.",
+    .details = "Covers this cluster's timeline, oldest first. There is a gap between consecutive ranges.",
     .result = "{ranges: [{from: string, to: string, first_revision, "
         "last_revision}], more}")
 
@@ -235,10 +226,9 @@ OP_NO_ARGS(archive_status,
     .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | BACKUP_USERS,
     .help = "show how far the continuous archive has progressed",
-    .details = "The state is disabled, starting (the latest revision is not "
-        "yet known to be restorable), ok or failing. lag_ms is how long the "
-        "oldest unarchived revision has waited. Every change up to the time "
-        "covered is archived.",
+    .details = "The state is disabled, starting (the latest revision is not yet known to be restorable), ok or failing. "
+        "lag_ms is how long the oldest unarchived revision has waited. "
+        "Every change up to the time covered is archived.",
     .result = "{state, location?, timeline?, encrypted?, revision?, "
         "archived_revision?, lag_ms?, spool_bytes?, covered?: string, "
         "base_revision?, base_time?: string, hole?: string, error?}; "

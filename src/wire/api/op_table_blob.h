@@ -67,8 +67,7 @@ OP(blob_chunk_get,
     .routes = {V1 "blob/chunk"}, .methods = OP_GET, .role = OP_READONLY,
     .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
     .help = "read one chunk, or part of it",
-    .details = "Like every request that names chunks, it fails with "
-        "TALLY_ENODATA if no node has one.",
+    .details = "Like every request that names chunks, it fails with TALLY_ENODATA if no node has one.",
     .result = "application/octet-stream")
 
 OP_NO_ARGS(blob_chunk_set,
@@ -83,16 +82,14 @@ OP(blob_patch,
     ARG(size, U64, ARG_REQUIRED, "the new chunk's size in bytes",
         .max = BLOB_CHUNK)
     ARG(extents, BYTES, ARG_BODY,
-        "for each write, its offset and length as 32-bit little-endian "
-        "numbers, and its bytes",
+        "for each write, its offset and length as 32-bit little-endian numbers, and its bytes",
         .max = CHUNK_PATCH_BYTES_MAX),
     .routes = {V1 "blob/patch"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
     .flags = OP_TENANT | OP_GROWS | OP_RAW_BODY,
     .help = "store a modified copy of a chunk",
-    .details = "The copy is cut or padded with zeros to the size. This needs "
-        "the right to read the chunk, and counts against quotas like an "
-        "upload of the whole copy.",
+    .details = "The copy is cut or padded with zeros to the size. "
+        "This needs the right to read the chunk, and counts against quotas like an upload of the whole copy.",
     .result = "{hash}")
 
 OP(blob_retain,
@@ -102,8 +99,7 @@ OP(blob_retain,
     .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
     .flags = OP_TENANT | OP_RAW_BODY,
     .help = "retain stored chunks for another blobs.grace",
-    .details = "Repeat this during a slow upload, or while reading a blob that "
-        "may be replaced.",
+    .details = "Repeat this during a slow upload, or while reading a blob that may be replaced.",
     .result = STATUS_RESULT)
 
 OP(blob_commit,
@@ -115,8 +111,7 @@ OP(blob_commit,
     ARG(in_place, BOOL, 0,
         "this edits the blob rather than replacing it, so open files see it")
     ARG(is_inline, BOOL, 0,
-        "the body is the content itself, of at most max_inline_blob_size "
-        "bytes (see the status)")
+        "the body is the content itself, of at most max_inline_blob_size bytes (see the status)")
     TTL_ARG,
     .routes = {V1 "blob/commit"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,

@@ -25,8 +25,8 @@ OP(member,
     .routes = {V1 "member"}, .methods = OP_POST, .role = OP_ADMIN,
     .cli = "member", .ctl = "ctl/member",
     .help = "add, promote, demote or remove a member",
-    .details = "A node is added as a spare and promoted to standby, then to "
-        "voter. An unsafe change fails with TALLY_EMEMBER.",
+    .details = "A node is added as a spare and promoted to standby, then to voter. "
+        "An unsafe change fails with TALLY_EMEMBER.",
     .result = "{status, message}")
 
 OP(member_expect,
@@ -35,8 +35,8 @@ OP(member_expect,
     .routes = {V1 "member/expect"}, .methods = OP_POST, .role = OP_ADMIN,
     .cli = "member expect", .ctl = "ctl/expect-voters",
     .help = "set how many voters the cluster should have",
-    .details = "The status warns while there are fewer. The number rises by "
-        "itself as the cluster grows, and survives a restore.",
+    .details = "The status warns while there are fewer. "
+        "The number rises by itself as the cluster grows, and survives a restore.",
     .result = "{status, voters, message}")
 
 OP(join,

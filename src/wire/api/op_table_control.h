@@ -11,8 +11,8 @@ OP_NO_ARGS(drain,
     .routes = {"/admin/drain"}, .methods = OP_POST, .role = OP_ADMIN,
     .slow = true, .cli = "drain", .ctl = "ctl/drain",
     .help = "take this node out of rotation",
-    .details = "Until undrain or a restart, /readyz fails and the node hands "
-        "leadership to another voter. It still votes and serves requests.",
+    .details = "Until undrain or a restart, /readyz fails and the node hands leadership to another voter. "
+        "It still votes and serves requests.",
     .result = "{status, is_leader, message}")
 
 OP_NO_ARGS(undrain,
@@ -26,8 +26,8 @@ OP(shutdown,
     .routes = {"/admin/shutdown"}, .methods = OP_POST, .role = OP_ADMIN,
     .cli = "shutdown", .ctl = "ctl/shutdown",
     .help = "stop this node gracefully, as SIGTERM does",
-    .details = "The response precedes the exit. A client that has the "
-        "addresses of several nodes must name the node.",
+    .details = "The response precedes the exit. "
+        "A client that has the addresses of several nodes must name the node.",
     .result = "{status, message}")
 
 OP_NO_ARGS(gc,
@@ -42,9 +42,8 @@ OP(log_truncate,
     .routes = {"/admin/wal/truncate"}, .methods = OP_POST, .role = OP_ADMIN,
     .slow = true, .ctl = "ctl/log-truncate",
     .help = "take a snapshot and truncate this node's Raft log",
-    .details = "Fails with TALLY_EMEMBER if a member that lags or is "
-        "unreachable would then need a snapshot transfer. The last 64 entries "
-        "are always retained.",
+    .details = "Fails with TALLY_EMEMBER if a member that lags or is unreachable would then need a snapshot transfer. "
+        "The last 64 entries are always retained.",
     .result = "{first_index, last_index, message}")
 
 #define SERVICE_ARG(flags) \
@@ -65,8 +64,7 @@ OP(breaker_trip,
     .routes = {"/admin/circuit-breaker/trip"}, .methods = OP_POST,
     .role = OP_ADMIN, .ctl = "ctl/breaker/trip",
     .help = "stop this node's requests to an external service",
-    .details = "Until a reset or a restart, backups and archiving to S3 fail, "
-        "or spans are dropped.",
+    .details = "Until a reset or a restart, backups and archiving to S3 fail, or spans are dropped.",
     .result = BREAKERS_RESULT)
 
 OP(breaker_reset,
@@ -108,15 +106,14 @@ OP(disconnect,
     .routes = {"/debug/connections/close"}, .methods = OP_POST,
     .role = OP_ADMIN, .cli = "disconnect", .ctl = "ctl/disconnect",
     .help = "close a client connection",
-    .details = "A write in progress may still be applied, and the client may "
-        "connect again.",
+    .details = "A write in progress may still be applied, and the client may connect again.",
     .result = STATUS_RESULT)
 
 OP_NO_ARGS(key_usage,
     .routes = {"/admin/usage"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT,
     .help = "show this node's requests by API key",
-    .details = "Counts begin when the node starts. Requests with an alias "
-        "count for its API key. Storage is accounted by tenant; see limits.",
+    .details = "Counts begin when the node starts. Requests with an alias count for its API key. "
+        "Storage is accounted by tenant; see limits.",
     .result = "{keys: [{id, tenant, requests, writes, events, errors, "
         "received_bytes, subscriptions}]}")

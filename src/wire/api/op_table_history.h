@@ -28,12 +28,12 @@ OP(history,
     ARG(patch, BOOL, 0, "show each change as a unified diff")
     ARG(hide_private, BOOL, 0, "mark the patches of private entries, and omit their text")
     ARG(all, BOOL, 0, "list every revision and path instead of edits")
-    ARG(brief, BOOL, 0, "leave the changes of each edit empty; with all, give "
-        "the next paths with the same op, space and kind as also")
-    ARG(min_start, U64, 0, "only the edits that start at this revision or "
-        "later; unlike after, it cuts none", .max = INT64_MAX)
-    ARG(max_start, U64, 0, "only the edits that start at this revision or "
-        "earlier; unlike until, it cuts none")
+    ARG(brief, BOOL, 0, "leave the changes of each edit empty; "
+        "with all, give the next paths with the same op, space and kind as also")
+    ARG(min_start, U64, 0,
+        "only the edits that start at this revision or later; unlike after, it cuts none", .max = INT64_MAX)
+    ARG(max_start, U64, 0,
+        "only the edits that start at this revision or earlier; unlike until, it cuts none")
     ARG(blob, BOOL, 0, "only blobs, or if false, only keys")
     ARG(after, U64, 0, "only changes after this revision", .max = INT64_MAX,
         .group = 1)
@@ -43,23 +43,22 @@ OP(history,
     .flags = OP_TENANT | OP_ANCESTORS | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .cli = "history", .ctl = "ctl/history",
     .help = "list the edits of keys and blobs, oldest first",
-    .details = "An edit is a burst of changes by one author, such as a save "
-        "in an editor. It is listed with its revisions, its time, its author "
-        "and its net effect. Only entries that the caller may read are listed.",
+    .details = "An edit is a burst of changes by one author, such as a save in an editor. "
+        "It is listed with its revisions, its time, its author and its net effect. "
+        "Only entries that the caller may read are listed.",
     .result = "{truncated, since_revision, until_revision, oldest_revision, "
-        "oldest_time: string, " GAPS_RESULT ", versions: [{revision, time, "
-        "op: put|append|delete|expire|mkdir|rmdir|rename|attr|edit, "
-        "author: string, uid?, key_id?, name?: bytes, node?: string, "
-        "claimed_uid?: integer, claimed_user?: bytes, space, "
-        "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes, "
-        "private?, inherited?: boolean, revisions?: string, first_revision?, "
-        "total?: integer, partial?: boolean, patches_omitted?: boolean, "
-        "also?: [string], changes?: [{op: string, space, "
-        "path, kind, from?: bytes, entries?, patch?: bytes, private?}]}], "
-        "cursor?: string, more}; an edit has revisions, which revert takes, "
-        "and the first of its total changes, which is a lower bound if partial "
-        "is true; while more is true, repeat the request with "
-        "the cursor, and with until set to until_revision")
+        "oldest_time: string, " GAPS_RESULT ", versions: [{revision, time, op: "
+        "put|append|delete|expire|mkdir|rmdir|rename|attr|edit, author: "
+        "string, uid?, key_id?, name?: "
+        "bytes, node?: string, claimed_uid?: integer, claimed_user?: "
+        "bytes, space, path, kind, from?: bytes, entries?, cause?: string, patch?: "
+        "bytes, private?, inherited?: boolean, revisions?: string, first_revision?, total?: "
+        "integer, partial?: boolean, patches_omitted?: boolean, also?: "
+        "[string], changes?: [{op: string, space, path, kind, from?: "
+        "bytes, entries?, patch?: bytes, private?}]}], cursor?: string, more}; "
+        "an edit has revisions, which revert takes, "
+        "and the first of its total changes, which is a lower bound if partial is true; "
+        "while more is true, repeat the request with the cursor, and with until set to until_revision")
 
 OP(diff,
     ARG(from, TEXT, ARG_OPERAND | ARG_POINT,
@@ -78,11 +77,10 @@ OP(diff,
     .flags = OP_TENANT | OP_ANCESTORS | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .cli = "diff", .ctl = "ctl/diff",
     .help = "show how keys and blobs differ between two points",
-    .details = "Compares the type, contents, mode, owner, expiry and extended "
-        "attributes of the entries that the caller may read.",
-    .result = "{from: string, to: string, exists: boolean, " GAPS_RESULT ", "
-        "changes: [{space, path, kind, change: added|deleted|modified, "
-        "patch?: bytes, private?}], cursor?: string, warning?: string, more}; "
+    .details = "Compares the type, contents, mode, owner, expiry and extended attributes of the entries that the caller may read.",
+    .result = "{from: string, to: string, exists: boolean, " GAPS_RESULT
+        ", changes: [{space, path, kind, change: added|deleted|modified, patch?: "
+        "bytes, private?}], cursor?: string, warning?: string, more}; "
         "while more is true, repeat the request with from, to and cursor from the response")
 
 /* --- Undoing changes */
@@ -96,16 +94,16 @@ OP(diff,
     "pause_warning?: string"
 
 OP(revert,
-    ARG(revisions, STRINGS, ARG_POSITIONAL | ARG_NUMBER_OK, "revisions or "
-        "ranges of them, such as 4710 or 4710-4720", .aliases = "revision",
+    ARG(revisions, STRINGS, ARG_POSITIONAL | ARG_NUMBER_OK,
+        "revisions or ranges of them, such as 4710 or 4710-4720", .aliases = "revision",
         .placeholder = "REVISION...", .max = 8192)
-    ARG(path, BYTES, ARG_POSITIONAL | ARG_TARGET, "only the changes of this "
-        "entry and below it", .aliases = "key|prefix",
+    ARG(path, BYTES, ARG_POSITIONAL | ARG_TARGET,
+        "only the changes of this entry and below it", .aliases = "key|prefix",
         .max = TALLY_PATH_MAX + 1)
-    ARG(since, TEXT, ARG_POINT | ARG_NUMBER_OK, "only the changes after this "
-        "point, or within this duration", .placeholder = "POINT")
-    ARG(until, TEXT, ARG_POINT | ARG_NUMBER_OK, "only the changes up to this "
-        "point", .placeholder = "POINT")
+    ARG(since, TEXT, ARG_POINT | ARG_NUMBER_OK,
+        "only the changes after this point, or within this duration", .placeholder = "POINT")
+    ARG(until, TEXT, ARG_POINT | ARG_NUMBER_OK,
+        "only the changes up to this point", .placeholder = "POINT")
     ARG(author, TEXT, 0, "only the changes by this user or API key",
         .min = 1, .max = 1024)
     ARG(exact, BOOL, 0, "take the revisions as they are, not as edits")
@@ -121,20 +119,19 @@ OP(revert,
     .flags = OP_TENANT | OP_ANCESTORS | OP_METADATA | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .cli = "revert", .ctl = "ctl/revert",
     .help = "undo the selected changes",
-    .details = "Returns each key or blob to its state before the first "
-        "selected change, under one revision. A path alone selects the latest "
-        "edit there, if it followed ten quiet seconds or replaced the path as "
-        "a whole. A range from history selects that edit. Without yes, it only "
-        "lists the changes. An entry that was changed again later is a conflict, which "
-        "refuses the revert. A word that is a number or a range is a "
-        "revision; write 4710/ for a path of that name.",
+    .details = "Returns each key or blob to its state before the first selected change, under one revision. "
+        "A path alone selects the latest edit there, "
+        "if it followed ten quiet seconds or replaced the path as a whole. "
+        "A range from history selects that edit. Without yes, it only lists the changes. "
+        "An entry that was changed again later is a conflict, which refuses the revert. "
+        "A word that is a number or a range is a revision; write 4710/ for a path of that name.",
     .result = "{since_revision?, until_revision?, edits?: [string], "
         "command?: bytes, "
         "recent?: {since_revision, until_revision, command?: bytes}, "
         UNDO_RESULT
-        "}; only a preview has changes, refusal and the command that confirms "
-        "it; if the latest edit is refused, recent bounds the edits to choose "
-        "from, and its command lacks --since and --yes")
+        "}; only a preview has changes, refusal and the command that confirms it; "
+        "if the latest edit is refused, recent bounds the edits to choose from, "
+        "and its command lacks --since and --yes")
 
 /* --- Limits, exclusions and purging */
 
@@ -143,11 +140,11 @@ OP_NO_ARGS(history_status,
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "history status",
     .ctl = "ctl/history-status",
     .help = "show how far back the tenant's history reaches",
-    .details = "limited_by is what last moved its beginning. While the byte "
-        "budget makes the history shorter than its age limit, changes_since or "
-        "blobs_since is the time after which it has all changes, or all "
-        "earlier contents of blobs. Only the "
-        "cluster's administrator sees the totals.",
+    .details = "limited_by is what last moved its beginning. "
+        "While the byte budget makes the history shorter than its age limit, "
+        "changes_since or blobs_since is the time after which it has all changes, "
+        "or all earlier contents of blobs. "
+        "Only the cluster's administrator sees the totals.",
     .result = "{enabled: boolean, first_revision, first_time: string, "
         "revision, changes: integer, bytes, chunk_bytes, limited_by: "
         "start|age|bytes|off, max_age_s, max_bytes, "
@@ -161,36 +158,35 @@ OP_NO_ARGS(history_status,
 OP(history_limits,
     ARG(age, TEXT, ARG_NUMBER_OK, "how long to retain changes, or off",
         .placeholder = "DURATION")
-    ARG(bytes, TEXT, ARG_NUMBER_OK, "the budget of all tenants, such as 1G, "
-        "or off", .placeholder = "SIZE")
+    ARG(bytes, TEXT, ARG_NUMBER_OK,
+        "the budget of all tenants, such as 1G, or off", .placeholder = "SIZE")
     DESTROY_ARG,
     .routes = {V1 "history/limits"}, .methods = OP_POST, .role = OP_ADMIN,
     .barrier = OP_BARRIER_ALL, .cli = "history limits",
     .ctl = "ctl/history-limits",
     .help = "show or change the limits of the cluster's history",
-    .details = "If either limit is 0 or off, nothing is retained. A change "
-        "that would destroy history is only previewed, unless it is confirmed.",
+    .details = "If either limit is 0 or off, nothing is retained. "
+        "A change that would destroy history is only previewed, unless it is confirmed.",
     .result = "{dry_run, max_age_s, max_bytes, message}")
 
 #define GAP_PATH_ARG \
-    ARG(path, BYTES, ARG_OPERAND, "the keys and blobs at or below this path; " \
-        "/ means all", .aliases = "key", .min = 1, .max = TALLY_PATH_MAX + 1)
+    ARG(path, BYTES, ARG_OPERAND, \
+        "the keys and blobs at or below this path; / means all", .aliases = "key", .min = 1, .max = TALLY_PATH_MAX + 1)
 #define GAP_OP(name) \
     .routes = {V1 "history/" name}, .methods = OP_POST, .role = OP_ADMIN, \
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_ALL_SPACES, \
     .for_tenants = true, \
     .slow = true, .cli = "history " name, .ctl = "ctl/history-" name, \
     .result = "{dry_run, changes: integer, more, revision, current: [{path}], " \
-        "message: bytes}; more means that changes is a lower bound, and " \
-        "current has paths that still exist"
+        "message: bytes}; more means that changes is a lower bound, and current has paths that still exist"
 
 OP(history_exclude,
     GAP_PATH_ARG
     DESTROY_ARG,
     GAP_OP("exclude"),
     .help = "stop retaining the history of a path",
-    .details = "Also removes its existing history. If it has any, the request "
-        "is only previewed, unless it is confirmed.")
+    .details = "Also removes its existing history. "
+        "If it has any, the request is only previewed, unless it is confirmed.")
 
 OP(history_include,
     GAP_PATH_ARG,
@@ -203,8 +199,8 @@ OP(history_purge,
     GAP_OP("purge"),
     .help = "remove the earlier versions of a path permanently",
     .details = "Includes their contents under earlier and later names. "
-        "Current values remain, and so do the copies in backups and the "
-        "archive. The request is only previewed, unless it is confirmed.")
+        "Current values remain, and so do the copies in backups and the archive. "
+        "The request is only previewed, unless it is confirmed.")
 
 #undef GAP_OP
 #undef GAP_PATH_ARG

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The row of op_table.h for reading the logs. Only that file includes this one.
- */
+ * The row of op_table.h for reading the logs. Only that file includes
+ * this one. */
 // clang-format off
 
 OP(logs,
@@ -17,7 +17,6 @@ OP(logs,
     .routes = {V1 "logs/{name}", "/v1/logs/{name}"}, .methods = OP_GET,
     .role = OP_ADMIN, .cli = "logs",
     .help = "show a log of this node",
-    .details = "To follow a log, pass the response header X-Tally-Log-End as "
-        "from in the next request. If X-Tally-Log-Start then differs from it, "
-        "the node has restarted or has discarded the lines in between.",
+    .details = "To follow a log, pass the response header X-Tally-Log-End as from in the next request. "
+        "If X-Tally-Log-Start then differs from it, the node has restarted or has discarded the lines in between.",
     .result = "lines of {timestamp, ...}")

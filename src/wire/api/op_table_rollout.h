@@ -21,8 +21,8 @@ OP(dump_missing,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .flags = OP_TENANT | OP_SPACE | OP_POINT, .is_download = true,
     .help = "dump one namespace without the contents that the client has",
-    .details = "A file whose digest is listed has the member digest instead "
-        "of its contents. The header names the cluster and the tenant.",
+    .details = "A file whose digest is listed has the member digest instead of its contents. "
+        "The header names the cluster and the tenant.",
     .result = "lines of RECORD; see \"Dump\" in FORMAT.md")
 
 OP(rollout,
@@ -61,11 +61,11 @@ OP(rollout_report,
     .routes = {V1 "rollout/report"}, .methods = OP_POST, .role = OP_READONLY,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_OWN_BUCKET,
     .help = "report the state of a mirror",
-    .details = "This needs only the right to read the prefix. The verdict is "
-        "none, proceed, wait, canary, paused or halted. The value of resumed "
-        "increases whenever the rollout is resumed. During a halt, a mirror "
-        "without a version may install the one named by good, which the prefix "
-        "had at the revision good_at.",
+    .details = "This needs only the right to read the prefix. "
+        "The verdict is none, proceed, wait, canary, paused or halted. "
+        "The value of resumed increases whenever the rollout is resumed. "
+        "During a halt, a mirror without a version may install the one named by good, "
+        "which the prefix had at the revision good_at.",
     .result = "{verdict: string, interval_ms: integer, resumed: integer, "
         "good?: string, good_at?: integer}")
 

@@ -7,14 +7,12 @@
 OP(rotate_secret,
     ARG(secret, TEXT, ARG_SECRET,
         "the new secret, of 32 to 1024 characters (default: a random one)")
-    ARG(emergency, BOOL, 0, "also revoke all API keys, and lock out removed "
-        "and unreachable members"),
+    ARG(emergency, BOOL, 0, "also revoke all API keys, and lock out removed and unreachable members"),
     .routes = {V1 "admin/rotate-secret"}, .methods = OP_POST, .role = OP_ADMIN,
     .barrier = OP_BARRIER_LOCKS, .slow = true,
     .cli = "rotate-secret", .ctl = "ctl/rotate-secret",
     .help = "replace the cluster secret on all members, without a restart",
-    .details = "Each member writes the new secret to DATA_DIR/secret. The "
-        "previous one is accepted until every member has the new one, or in "
-        "an emergency for five seconds at most.",
-    .result = "{complete: boolean, missing: [string], message}; missing names the "
-        "members that do not have the new secret")
+    .details = "Each member writes the new secret to DATA_DIR/secret. "
+        "The previous one is accepted until every member has the new one, "
+        "or in an emergency for five seconds at most.",
+    .result = "{complete: boolean, missing: [string], message}; missing names the members that do not have the new secret")

@@ -22,6 +22,7 @@ OP(ui,
     .routes = {"/ui/", "/ui", "/ui/{file}", "/"}, .methods = OP_GET,
     .role = OP_ANYONE, .flags = OP_ANY_TENANT,
     .help = "serve the web interface",
-    .details = "The files are static. The page reads all data through this "
-        "API, with the user's API key. The route / redirects to it.",
+    .details = "The files are static. "
+        "The page reads all data through this API, with the user's API key. "
+        "The route / redirects to it.",
     .result = "text/html or text/css or text/javascript or image/svg+xml")

@@ -7,8 +7,7 @@ OP_NO_ARGS(upgrade_status,
     .routes = {V1 "admin/upgrade"}, .methods = OP_GET, .role = OP_ADMIN,
     .barrier = OP_BARRIER_ALL, .flags = OP_ANY_TENANT, .cli = "upgrade",
     .help = "show the log format and the release of each member",
-    .details = "format_max is the newest format that a member supports, or 0 "
-        "if that is unknown.",
+    .details = "format_max is the newest format that a member supports, or 0 if that is unknown.",
     .result = "{state: finalized|incomplete|ready, format, members: [{id, "
         "name, version: string, status, format_max}], message}")
 
@@ -17,7 +16,6 @@ OP_NO_ARGS(upgrade_finalize,
     .role = OP_ADMIN, .barrier = OP_BARRIER_ALL,
     .ctl = "ctl/finalize-upgrade",
     .help = "switch to the newest log format, which ends rollbacks",
-    .details = "Fails with TALLY_EPRECOND unless every member is reachable and "
-        "supports that format. Earlier releases then refuse the data "
-        "directories.",
+    .details = "Fails with TALLY_EPRECOND unless every member is reachable and supports that format. "
+        "Earlier releases then refuse the data directories.",
     .result = "{status, format, message}")

@@ -13,8 +13,7 @@
 #define POINT_BACKUP_PREFIX "backup:"
 /* For help texts and error messages. */
 #define POINT_SYNTAX                                                           \
-	"a revision, a time such as 2026-01-31 14:30 (UTC) or 10m-ago, or "    \
-	"a backup's ID or label"
+	"a revision, a time such as 2026-01-31 14:30 (UTC) or 10m-ago, or a backup's ID or label"
 
 enum { POINT_TEXT_MAX = 263 }; /* the prefix and the longest label */
 

@@ -40,8 +40,8 @@ int chunk_patch_apply(
     struct tally_bytes extents, uint8_t *chunk) TALLY_MUST_CHECK;
 /* Report whether the extents are well formed, and end within len bytes. */
 bool chunk_patch_is_valid(struct tally_bytes extents, size_t len);
-/* Return the lowest offset of valid extents, or BLOB_CHUNK if there are none.
- */
+/* Return the lowest offset of valid extents,
+ * or BLOB_CHUNK if there are none. */
 size_t chunk_patch_start(struct tally_bytes extents);
 /* Add extents to a chain in memory, which is then applied in reverse order. */
 void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain);

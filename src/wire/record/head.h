@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Heads: what the locations of backups and the archive are known to have held.
- * One record of the store holds all of them; see "Heads" in doc/dev/FORMAT.md.
- */
+ * One record of the store holds all of them; see "Heads"
+ * in doc/dev/FORMAT.md. */
 #ifndef TALLY_WIRE_RECORD_HEAD_H
 #define TALLY_WIRE_RECORD_HEAD_H
 
@@ -20,8 +20,8 @@ enum {
 	HEADS_MAX = 256,
 };
 
-/* A row that is absent equals one in which only the first two fields are set.
- */
+/* A row that is absent equals one in which only the first two fields
+ * are set. */
 struct head {
 	uint64_t node; /* 0 if all members share the row */
 	uint8_t location[HEAD_LOCATION_LEN]; /* a hash */
@@ -30,7 +30,7 @@ struct head {
 	uint8_t key_id[HEAD_KEY_ID_LEN];  /* zero without encryption */
 	char backup[HEAD_BACKUP_LEN + 1]; /* an ID, or "" */
 	bool is_scanned;                  /* so "" means that there is none */
-	uint32_t branch;    /* in the cluster's own row; see repo/repo.h */
+	uint32_t branch; /* in the cluster's own row; see repo/repo.h */
 };
 
 /* Append one row to out. Failures are recorded in out->err. */

@@ -231,8 +231,8 @@ struct history_account {
 	uint64_t omitted_revision; /* of the last HISTORY_OMITTED image */
 	int64_t last_ns;           /* of the last change */
 	/* Times ascend, except at the first change after a wrong clock was set
-	 * back. Before step_ns they are ambiguous if that has happened twice.
-	 */
+	 * back. Before step_ns they are ambiguous if that has
+	 * happened twice. */
 	uint64_t step_revision;
 	int64_t step_ns;
 	int64_t ambiguous_ns;

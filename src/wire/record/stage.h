@@ -66,8 +66,8 @@ struct tally_bytes stage_part_key(
 int stage_part_decode(struct tally_bytes key, struct stage_part *out);
 
 /* Add the next entry of a tree to its digest, which starts as zeros. It covers
- * what identifies a version of the entry, and reveals nothing of the contents.
- */
+ * what identifies a version of the entry, and reveals nothing
+ * of the contents. */
 void stage_digest_add(uint8_t digest[STAGE_DIGEST_LEN], struct tally_bytes path,
     const struct entry *e);
 

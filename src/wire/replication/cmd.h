@@ -124,8 +124,8 @@ struct cmd_caller {
 	uint64_t alias_revision;
 	/* Of the API key, if the command changes an internal tenant for it. */
 	struct tally_bytes tenant;
-	/* The author for the history, if node is set; at most 255 bytes each.
-	 */
+	/* The author for the history, if node is set;
+	 * at most 255 bytes each. */
 	uint32_t author_uid;     /* unlike uid, never an unverified claim */
 	struct tally_bytes name; /* of the user or API key */
 	struct tally_bytes node; /* as in struct history_author */

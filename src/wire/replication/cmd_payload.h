@@ -200,8 +200,8 @@ struct cmd_tree {
 	struct tally_bytes items; /* see wire/record/stage.h */
 	bool only_removes;        /* so a full store admits these items */
 	bool is_for_restore;      /* CMD_TREE_STAGE: rather than for an apply */
-	/* That a commit expects of the scope. Empty for any, if only_removes.
-	 */
+	/* That a commit expects of the scope.
+	 * Empty for any, if only_removes. */
 	struct tally_bytes digest;
 };
 

@@ -147,8 +147,8 @@ struct msg_status {
 	/* Referenced blob chunks that it lacks, and those of them that no
 	 * reachable member has. */
 	uint64_t chunks_missing, chunks_lost;
-	/* Bytes that writes may use on its disk, after the entry at disk_index.
-	 */
+	/* Bytes that writes may use on its disk,
+	 * after the entry at disk_index. */
 	uint64_t disk_allowance, disk_index;
 };
 

@@ -37,8 +37,7 @@ bool hello_is_guest(const struct hello *h)
 }
 
 static const char other_cluster[] =
-    "belongs to another cluster; moving a node requires a new "
-    "data directory and --join";
+    "belongs to another cluster; moving a node requires a new data directory and --join";
 
 /* Each refusal, as the initiator and as the responder report it. */
 static const struct {

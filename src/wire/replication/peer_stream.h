@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * What nodes send inside a TLS connection: one hello each, which identifies the
- * node and selects a channel, and then messages. No I/O. See doc/dev/FORMAT.md.
- */
+ * node and selects a channel, and then messages. No I/O.
+ * See doc/dev/FORMAT.md. */
 #ifndef TALLY_WIRE_REPLICATION_PEER_STREAM_H
 #define TALLY_WIRE_REPLICATION_PEER_STREAM_H
 

@@ -2,8 +2,8 @@
 /*
  * Enumerates every short history of a cluster in which machine 0 has the wrong
  * clock. Any running node may lead or serve reads, so each is checked after
- * every event. The correct time is 0; the order of the machines is immaterial.
- */
+ * every event. The correct time is 0; the order of the machines
+ * is immaterial. */
 #include <config.h>
 
 #include "lib/run.h"

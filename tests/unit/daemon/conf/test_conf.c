@@ -107,14 +107,13 @@ START_TEST(bad_environment_and_flags_are_named)
 	(void)setenv("TALLY_LOG_LEVEL", "loud", 1);
 	ck_assert_int_eq(fix_from_text("", &c, &msg), CONF_EXIT_USAGE);
 	ck_assert_str_eq(msg.text,
-	    "TALLY_LOG_LEVEL: must be one of debug, "
-	    "info, warning, error, critical, not 'loud'");
+	    "TALLY_LOG_LEVEL: must be one of debug, info, warning, error, critical, not 'loud'");
 	conf_fini(&c);
 	(void)unsetenv("TALLY_LOG_LEVEL");
 	ck_assert_int_eq(
 	    fix_from(ARGS("--node-id", "-1"), &c, &msg), CONF_EXIT_USAGE);
-	ck_assert_str_eq(msg.text, "--node-id: must be a number from 0 to "
-				   "18446744073709551615, not '-1'");
+	ck_assert_str_eq(msg.text,
+	    "--node-id: must be a number from 0 to 18446744073709551615, not '-1'");
 	conf_fini(&c);
 	ck_assert_int_eq(fix_from(ARGS("-s", ""), &c, &msg), CONF_EXIT_USAGE);
 	ck_assert_str_eq(msg.text, "--socket: must not be empty");
@@ -211,8 +210,8 @@ static void check_user_paths(void)
 	(void)setenv("XDG_DATA_HOME", "relative", 1);
 	(void)unsetenv("HOME");
 	ck_assert_int_eq(fix_from(NO_ARGS, &c, &msg), CONF_EXIT_USAGE);
-	ck_assert_str_eq(msg.text, "neither XDG_DATA_HOME nor HOME is set: "
-				   "specify the data directory with -D");
+	ck_assert_str_eq(msg.text,
+	    "neither XDG_DATA_HOME nor HOME is set: specify the data directory with -D");
 	conf_fini(&c);
 	(void)unsetenv("XDG_RUNTIME_DIR");
 	(void)unsetenv("XDG_DATA_HOME");

@@ -247,14 +247,11 @@ START_TEST(variables_are_replaced_in_files)
 	fix_refuses("spin_us: 1\n\nmax_conns: ${T_2}\n",
 	    ":3: max_conns: environment variable 'T_2' is not set");
 	fix_refuses("max_conns: ${T_2\n",
-	    ":1: max_conns: '${' must be followed by the name of an "
-	    "environment variable and '}'");
+	    ":1: max_conns: '${' must be followed by the name of an environment variable and '}'");
 	fix_refuses("max_conns: a${}\n",
-	    ":1: max_conns: '${' must be followed by the name of an "
-	    "environment variable and '}'");
+	    ":1: max_conns: '${' must be followed by the name of an environment variable and '}'");
 	fix_refuses("max_conns: ${2T}\n",
-	    ":1: max_conns: '${' must be followed by the name of an "
-	    "environment variable and '}'");
+	    ":1: max_conns: '${' must be followed by the name of an environment variable and '}'");
 }
 END_TEST
 
@@ -297,8 +294,7 @@ START_TEST(wrong_shapes_are_refused_by_line)
 	fix_refuses("join: a:1\n", ":1: 'join' must be a list: [a, b]");
 	fix_refuses("join: {a: 1}\n", ":1: 'join' must be a list: [a, b]");
 	fix_refuses("join:\n- a:1\n- [b]\n",
-	    ":3: each element of 'join' must be one plain value of at most "
-	    "4096 bytes");
+	    ":3: each element of 'join' must be one plain value of at most 4096 bytes");
 	fix_refuses("join: [a:1\n", ":2: did not find expected ',' or ']'");
 	fix_refuses("- a\n", ":1: expected 'field: value' lines");
 	fix_refuses("hello\n", ":1: expected 'field: value' lines");
@@ -325,8 +321,7 @@ START_TEST(bad_values_are_refused_by_line)
 	fix_refuses("max_conns: 0\n",
 	    ":1: max_conns: must be a number from 1 to 1000000, not '0'");
 	fix_refuses("max_conns: 1000001\n",
-	    ":1: max_conns: must be a number from "
-	    "1 to 1000000, not '1000001'");
+	    ":1: max_conns: must be a number from 1 to 1000000, not '1000001'");
 	fix_refuses("max_conns: 0x10\n",
 	    ":1: max_conns: must be a number from 1 to 1000000, not '0x10'");
 	fix_refuses("max_conns: +5\n",
@@ -334,33 +329,24 @@ START_TEST(bad_values_are_refused_by_line)
 	fix_refuses("max_conns: 1K\n",
 	    ":1: max_conns: must be a number from 1 to 1000000, not '1K'");
 	fix_refuses("node_id: 18446744073709551616\n",
-	    ":1: node_id: must be a number from 0 to 18446744073709551615, not "
-	    "'18446744073709551616'");
+	    ":1: node_id: must be a number from 0 to 18446744073709551615, not '18446744073709551616'");
 	fix_refuses("max_value_size: 17M\n",
-	    ":1: max_value_size: must be a size from 1 to 2031616 (K, M, G, T "
-	    "may follow), not '17M'");
+	    ":1: max_value_size: must be a size from 1 to 2031616 (K, M, G, T may follow), not '17M'");
 	fix_refuses("max_value_size: 1MB\n",
-	    ":1: max_value_size: must be a size from 1 to 2031616 (K, M, G, T "
-	    "may follow), not '1MB'");
+	    ":1: max_value_size: must be a size from 1 to 2031616 (K, M, G, T may follow), not '1MB'");
 	fix_refuses("max_store_bytes: 18446744073709551615T\n",
-	    ":1: max_store_bytes: must be a size from 1048576 to "
-	    "8796093022208 (K, M, G, T may follow), not "
-	    "'18446744073709551615T'");
+	    ":1: max_store_bytes: "
+	    "must be a size from 1048576 to 8796093022208 (K, M, G, T may follow), not '18446744073709551615T'");
 	fix_refuses("socket_mode: 0668\n",
-	    ":1: socket_mode: must be an octal mode "
-	    "from 0000 to 0777, not '0668'");
+	    ":1: socket_mode: must be an octal mode from 0000 to 0777, not '0668'");
 	fix_refuses("socket_mode: 04777\n",
-	    ":1: socket_mode: must be an octal "
-	    "mode from 0000 to 0777, not '04777'");
+	    ":1: socket_mode: must be an octal mode from 0000 to 0777, not '04777'");
 	fix_refuses("log:\n  level: loud\n",
-	    ":2: log.level: must be one of debug, info, warning, error, "
-	    "critical, not "
-	    "'loud'");
+	    ":2: log.level: must be one of debug, info, warning, error, critical, not 'loud'");
 	fix_refuses("log:\n  format: xml\n",
 	    ":2: log.format: must be one of text, json, not 'xml'");
 	fix_refuses("socket_role: root\n",
-	    ":1: socket_role: must be one of none, readonly, readwrite, admin, "
-	    "not 'root'");
+	    ":1: socket_role: must be one of none, readonly, readwrite, admin, not 'root'");
 	fix_refuses("socket_group: no-such-group-here\n",
 	    ":1: socket_group: unknown group 'no-such-group-here'");
 	fix_refuses("socket_group: 4294967295\n",
@@ -372,11 +358,11 @@ START_TEST(bad_values_are_refused_by_line)
 	fix_refuses("data_dir: \"a\\u2029\"\n",
 	    ":1: data_dir: must be UTF-8 without control characters");
 	fix_refuses("raft:\n  heartbeat_ms: 501\n",
-	    ":2: raft.heartbeat_ms: heartbeat_ms (501) must be at most half of "
-	    "election_timeout_ms (1000)");
+	    ":2: raft.heartbeat_ms: "
+	    "heartbeat_ms (501) must be at most half of election_timeout_ms (1000)");
 	fix_refuses("raft:\n\n  election_timeout_ms: 150\n",
-	    ":3: raft.election_timeout_ms: heartbeat_ms (100) must be at most "
-	    "half of election_timeout_ms (150)");
+	    ":3: raft.election_timeout_ms: "
+	    "heartbeat_ms (100) must be at most half of election_timeout_ms (150)");
 }
 END_TEST
 
@@ -418,16 +404,14 @@ START_TEST(bad_addresses_are_refused)
 
 		(void)snprintf(text, sizeof(text), "join: ['%s']\n", bad[i]);
 		(void)snprintf(want, sizeof(want),
-		    ":1: join: must be a comma-separated list of HOST:PORT, "
-		    "with a port from 1 to 65535, not '%s'",
+		    ":1: join: must be a comma-separated list of HOST:PORT, with a port from 1 to 65535, not '%s'",
 		    bad[i]);
 		fix_refuses(text, want);
 	}
 	fix_refuses("listen: {peer: 'a'}\n",
-	    ":1: listen.peer: must be an address HOST:PORT, with a port from 0 "
-	    "to 65535, not 'a'");
-	fix_refuses("advertise: a:1\n", ":1: advertise: requires listen.peer, "
-					"the address for peer connections");
+	    ":1: listen.peer: must be an address HOST:PORT, with a port from 0 to 65535, not 'a'");
+	fix_refuses("advertise: a:1\n",
+	    ":1: advertise: requires listen.peer, the address for peer connections");
 }
 END_TEST
 

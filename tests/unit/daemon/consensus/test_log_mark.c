@@ -124,8 +124,8 @@ START_TEST(interrupted_installation_is_finished)
 	nodes_wait(has_snapshot, t, "a snapshot");
 	nodes_stop(1);
 	nodes_stop(0);
-	run_in(t, "rm -f raft/0* raft/open-* && cp saved/* raft && "
-		  "touch raft/open-1");
+	run_in(t,
+	    "rm -f raft/0* raft/open-* && cp saved/* raft && touch raft/open-1");
 	nodes_start(0, false);
 }
 END_TEST

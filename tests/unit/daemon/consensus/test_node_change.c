@@ -231,8 +231,8 @@ START_TEST(changes_come_one_at_a_time)
 }
 END_TEST
 
-/* Read by LeakSanitizer. libraft leaks the entry of a change that it refuses.
- */
+/* Read by LeakSanitizer. libraft leaks the entry of a change that
+ * it refuses. */
 const char *__lsan_default_suppressions(void);
 const char *__lsan_default_suppressions(void)
 {

@@ -8,8 +8,8 @@
  *  4. Removed members stay removed.
  *
  * Each exception is marked "Undecidable" where it is checked. The 256
- * combinations of enum variant are sampled: each pass gives a scenario another.
- */
+ * combinations of enum variant are sampled: each pass gives
+ * a scenario another. */
 #include <config.h>
 
 #include <stdio.h>

@@ -5,8 +5,8 @@
  * The model supplies the environment: files, an abstract Raft (raft.c), and the
  * code that gathers facts and acts on verdicts (node.c). Each function names
  * the part of the daemon that it stands for. Steps are atomic, and running
- * nodes can reach each other. Every write is a blob with one chunk of its own.
- */
+ * nodes can reach each other. Every write is a blob with one chunk
+ * of its own. */
 #ifndef TALLY_TESTS_SAFETY_WORLD_H
 #define TALLY_TESTS_SAFETY_WORLD_H
 

@@ -494,16 +494,15 @@ START_TEST(foreign_nodes_are_refused)
 	fix_know(&a, &b);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
 	ck_assert(fix_says(&w,
-	    "belongs to another cluster; moving a node requires a new "
-	    "data directory and --join"));
+	    "belongs to another cluster; moving a node requires a new data directory and --join"));
 	fix_wait_fini(&w);
 	fix_stop(&a);
 	a = (struct fix_end){.id = 1, .opts.secrets.current = secret};
 	fix_start_with(&a);
 	fix_know(&a, &b);
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
-	ck_assert(fix_says(&w, "closed during the handshake; check that both "
-			       "nodes have the same secret"));
+	ck_assert(fix_says(&w,
+	    "closed during the handshake; check that both nodes have the same secret"));
 	fix_wait_fini(&w);
 	ck_assert_uint_eq(b.nreqs, 0);
 	two_end();

@@ -89,8 +89,8 @@ static size_t record_connection(uint8_t *out, size_t size)
 	for (int flight = 0; flight < 2; flight++) {
 		size_t got;
 
-		/* Without input, the first call returns after the ClientHello.
-		 */
+		/* Without input, the first call returns after
+		 * the ClientHello. */
 		ck_assert_int_eq(
 		    fcntl(n.fd, F_SETFL, flight ? 0 : O_NONBLOCK), 0);
 		ck_assert_int_eq(SSL_do_handshake(n.ssl), flight ? 1 : -1);

@@ -198,8 +198,8 @@ static bool is_progress_report(const struct op *op)
 	return op_find(base);
 }
 
-/* A table must not name an operation that does not exist or does not need it.
- */
+/* A table must not name an operation that does not exist or does not
+ * need it. */
 static void check_table(
     const struct row *rows, bool (*is_direct)(const struct op *op))
 {

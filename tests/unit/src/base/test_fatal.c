@@ -123,8 +123,8 @@ static void die_on_hanging_disk(void)
 	die();
 }
 
-/* qemu-user reports the signal on standard error, and would wait for the pipe.
- */
+/* qemu-user reports the signal on standard error,
+ * and would wait for the pipe. */
 static void on_abort(int signum)
 {
 	(void)signum;

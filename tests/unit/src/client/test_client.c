@@ -37,9 +37,10 @@ START_TEST(responses_are_read_whole_on_one_connection)
 		{FAKE_READ, NULL}, {FAKE_SEND, "HTTP/1.1 2"},
 		{FAKE_SEND, "00 OK\r\n" FAKE_ID "X-Tally-Rev"},
 		{FAKE_SEND, "ision: 77\r\nETag: \"1"},
-		{FAKE_SEND, "2\"\r\nX-Other: long long long long long long "
-			    "long long long long long long long long\r\n"
-			    "x-tally-more: 1\r\nContent-Length: 5\r\n\r\nhe"},
+		{FAKE_SEND,
+		    "2\"\r\n"
+		    "X-Other: long long long long long long long long long long long long long long\r\n"
+		    "x-tally-more: 1\r\nContent-Length: 5\r\n\r\nhe"},
 		{FAKE_SEND, "llo"}, {FAKE_READ, NULL},
 		{FAKE_SEND, "HTTP/1.1 100 Continue\r\n\r\n" FAKE_OK
 			    "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n"},
@@ -93,8 +94,8 @@ START_TEST(errors_come_from_the_body_else_from_the_status)
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL},
-		{FAKE_RESPOND, "409 {\"error\":\"it is \\\"7\\\" now\","
-			       "\"code\":\"TALLY_ECOMPARE\"}"},
+		{FAKE_RESPOND,
+		    "409 {\"error\":\"it is \\\"7\\\" now\",\"code\":\"TALLY_ECOMPARE\"}"},
 		{FAKE_READ, NULL},
 		{FAKE_RESPOND, "400 {\"code\":\"TALLY_EQUOTA\"}"},
 		{FAKE_READ, NULL},
@@ -430,8 +431,7 @@ END_TEST
 enum { NEVER_MS = 3600 * 1000 };
 
 #define NO_QUORUM                                                              \
-	"503 {\"error\":\"one of three is there\","                            \
-	"\"code\":\"TALLY_ENOQUORUM\"}"
+	"503 {\"error\":\"one of three is there\",\"code\":\"TALLY_ENOQUORUM\"}"
 
 START_TEST(unreachable_server_is_a_definite_failure)
 {

@@ -339,8 +339,8 @@ START_TEST(typed_calls_take_any_bytes)
 		{FAKE_READ, NULL}, {FAKE_SEND, ok}, {FAKE_READ, NULL},
 		{FAKE_RESPOND, "200 {\"data\":\"39\"}"}, {FAKE_READ, NULL},
 		{FAKE_SEND, ok}, {FAKE_READ, NULL},
-		{FAKE_RESPOND, "409 {\"error\":\"it has entries\","
-			       "\"code\":\"TALLY_EISDIR\"}"},
+		{FAKE_RESPOND,
+		    "409 {\"error\":\"it has entries\",\"code\":\"TALLY_EISDIR\"}"},
 		{FAKE_READ, NULL},
 		{FAKE_RESPOND, "409 {\"code\":\"TALLY_EEXIST\"}"},
 		{FAKE_END, NULL}},

@@ -568,8 +568,8 @@ START_TEST(revocation_records_its_revision)
 }
 END_TEST
 
-/* Apply op to the API keys, on behalf of the key with this ID unless it is "".
- */
+/* Apply op to the API keys, on behalf of the key with this ID unless it
+ * is "". */
 static int change_keys(struct cmd op, const char *key_id)
 {
 	op.space = TALLY_SPACE_AUTH;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Limits and permissions of hard links. test_fsm_random covers their effects.
- */
+/* Limits and permissions of hard links. test_fsm_random covers
+ * their effects. */
 #include <config.h>
 
 #include "lib/fsm.h"

@@ -168,8 +168,8 @@ static int on_child(
 		   : 0;
 }
 
-/* Hash the default tenant as all queries show it; a NULL view is the present.
- */
+/* Hash the default tenant as all queries show it;
+ * a NULL view is the present. */
 static int digest_of(struct history_view *view, uint64_t *out)
 {
 	const struct tally_bytes root = tally_bytes_str("");

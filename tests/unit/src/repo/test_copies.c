@@ -67,8 +67,8 @@ static bool is_blank_tenant(struct tally_bytes key, struct tally_bytes record)
 		   fsm_tenant_encode(&(struct fsm_tenant){.id = t.id}, blank));
 }
 
-/* Check that copy has exactly the records of original that the filter accepts.
- */
+/* Check that copy has exactly the records of original that
+ * the filter accepts. */
 static void must_equal(const char *name, const struct tally_buf *copy,
     const struct tally_buf *original, struct record_filter filter)
 {

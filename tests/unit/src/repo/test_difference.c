@@ -302,8 +302,8 @@ static int copy_revision(const struct journal_revision *r, void *arg)
 	return 0;
 }
 
-/* The file has the same revisions twice: from the store and from the archive.
- */
+/* The file has the same revisions twice: from the store and from
+ * the archive. */
 START_TEST(differences_match_their_golden_file)
 {
 	struct tally_buf records = tally_buf(SIZE_MAX);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* What three nodes with the packaged settings request from their bucket in
- * simulated days, and how soon they notice a loss. See "Traffic" in doc/S3.md.
- */
+ * simulated days, and how soon they notice a loss.
+ * See "Traffic" in doc/S3.md. */
 #include <config.h>
 
 #include "lib/repo_fix.h"

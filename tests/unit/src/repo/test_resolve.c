@@ -295,8 +295,8 @@ START_TEST(a_refusal_describes_the_newest_state_of_each_cluster)
 	fix_set(one, "b", "2");
 	fix_flush(one);
 	FAILS(fix_resolve(NEWEST), TALLY_EINVAL);
-	SAYS("--cluster: ab000000000000000000000000000000 (archived to "
-	     "revision 2 at ");
+	SAYS(
+	    "--cluster: ab000000000000000000000000000000 (archived to revision 2 at ");
 	SAYS("(0 entries at ");
 }
 END_TEST

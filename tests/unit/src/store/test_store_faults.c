@@ -90,8 +90,8 @@ static void fail_each(struct operation op, unsigned kinds, int code, int want)
 		fail_begin(&loop);
 		err = op.run();
 		(void)fail_end(&loop);
-		/* An operation may ask to be repeated, or to end the process.
-		 */
+		/* An operation may ask to be repeated,
+		 * or to end the process. */
 		RUN_MUST_MSG(
 		    !err || (loop.call && (err == want || err == TALLY_EAGAIN ||
 					      err == TALLY_EIO)),
