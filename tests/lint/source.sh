@@ -3,7 +3,8 @@
 # Check licence identifiers and the lengths of C files and functions. Exceeding
 # the soft limit is reported; exceeding the hard limit fails. Functions are
 # recognized by braces in the first column. Also check that JSON is written only
-# with base/json_writer.h, and that the mount does not depend on process IDs.
+# with base/json_writer.h, that the mount does not depend on process IDs, and that
+# neither a message nor the end of a comment is broken off.
 set -eu
 cd "${top_srcdir:?}"
 rc=0
@@ -88,6 +89,45 @@ awk '
 		bad = 1
 	}
 	END { exit bad }' $(find fs -name '*.[ch]') || rc=1
+
+# A message can be found with grep only if its literals are split after a newline
+# or at punctuation. Literals without two consecutive words are data.
+# shellcheck disable=SC2046 # file names contain no spaces
+awk '
+	FNR == 1 { head = "" }
+	head != "" && match($0, /^[ \t]*"([^"\\]|\\.)*"/) {
+		tail = substr($0, 1, RLENGTH - 1)
+		sub(/^[ \t]*"/, "", tail)
+		if (head !~ /(\\n|[.;:,?] )$/ && tail !~ /^(\\[rn]|[.;:,] )/ &&
+		    (head tail) ~ /[A-Za-z][a-z]+ [a-z][a-z]/) {
+			print "FAIL: " FILENAME ":" FNR ": split a message only between clauses"
+			bad = 1
+		}
+	}
+	{
+		head = $0
+		if (!sub(/"[ \t]*\\?$/, "", head))
+			head = ""
+		gsub(/\\"/, "Q", head)
+		sub(/.*"/, "", head)
+	}
+	END { exit bad }' $(find src daemon fs -name '*.[ch]') || rc=1
+
+# The formatter moves the end of a comment to a line of its own if the last line
+# is full. Only the row of a table cannot be wrapped instead.
+# shellcheck disable=SC2086 # file names contain no spaces
+awk '
+	/^[ \t]*\*\/$/ {
+		text = previous
+		sub(/.*\/\*/, "", text)
+		gsub(/\t/, "        ", previous)
+		if (length(previous) > 77 && text !~ /[^ *\t]  +[^ \/]/) {
+			print "FAIL: " FILENAME ":" FNR ": move the last words of the comment here"
+			bad = 1
+		}
+	}
+	{ previous = $0 }
+	END { exit bad }' $code || rc=1
 
 n=$(echo "$code" | grep -c .)
 echo "$n C files read"
