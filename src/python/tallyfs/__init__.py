@@ -1101,8 +1101,8 @@ def _parse_value(text: str) -> str:
         value = re.split("[ \t\r\"']", text)[0]
         rest = text[len(value):]
     if rest.lstrip(" \t\r")[:1] not in ("", "#"):
-        raise ValueError("unexpected text after the value; write a list without spaces, and quote "
-                         "a path that has any")
+        raise ValueError("unexpected text after the value; write a list without spaces, "
+                         "and quote a path that has any")
     if mark != "'" and re.search(r"[$`\\]", value):
         raise ValueError("variables, commands and escapes are not expanded; "
                          "write the value in full")
@@ -1153,8 +1153,8 @@ def _read_conf(path: str) -> dict[str, str]:
             raise ValueError(f"{path}:{number}: {cause}") from None
         conf[name] = value
     if any(conf.values()) and not _address_lists(conf):
-        raise ValueError(f"{path} needs TALLY_URL or TALLY_SOCKET, because its settings apply only "
-                         "to its own addresses")
+        raise ValueError(f"{path} needs TALLY_URL or TALLY_SOCKET, "
+                         "because its settings apply only to its own addresses")
     return conf
 
 
@@ -1171,9 +1171,10 @@ def _check_key(key_file: str, path: str) -> None:
         os.close(os.open(key_file, os.O_RDONLY | os.O_NONBLOCK))
     except PermissionError:
         raise Denied(
-            f"this user may not read {key_file}, the API key in {path}; use sudo, or the files in "
-            "the mount's ctl/ directory, or get your own key from an administrator (`tally key "
-            "create NAME --owner USER`) and name its file in TALLY_KEY; see tally-client.conf(5)",
+            f"this user may not read {key_file}, the API key in {path}; "
+            "use sudo, or the files in the mount's ctl/ directory, "
+            "or get your own key from an administrator (`tally key create NAME --owner USER`) "
+            "and name its file in TALLY_KEY; see tally-client.conf(5)",
             "TALLY_EACCES") from None
 
 
@@ -1192,15 +1193,15 @@ def _settings(nodes: str | None, key_file: str | None, ca_file: str | None,
     used, known = _addresses(nodes), _addresses(*_address_lists(conf))
     if used <= known:
         if taken_key and key_file == "":
-            raise ValueError("key_file or TALLY_KEY is empty; name a key file, or omit it to use "
-                             f"the API key in {path}")
+            raise ValueError("key_file or TALLY_KEY is empty; name a key file, "
+                             f"or omit it to use the API key in {path}")
         if taken_key:
             _check_key(taken_key, path)
         return nodes, key_file or taken_key, ca_file or conf.get("TALLY_CA"), tenant or taken_tenant
     if used & known and (taken_key or taken_tenant):
         raise ValueError(f"only some of the addresses are in {path}, so its "
-                         f"{'API key' if taken_key else 'tenant'} does not apply; add the others "
-                         "there, or give your own")
+                         f"{'API key' if taken_key else 'tenant'} does not apply; "
+                         "add the others there, or give your own")
     return nodes, key_file, ca_file, tenant
 
 
@@ -1473,8 +1474,8 @@ class _Operations:
             headers += _header("Range", f"bytes={start}-{start + _CHUNK_BYTES - 1}")
             response = self._read("blob/get", {"key": path}, headers)
             if response.status != 206:
-                raise Refused("a proxy has removed the header Range; turn off its cache for this "
-                              "site", "TALLY_EIO")
+                raise Refused("a proxy has removed the header Range; "
+                              "turn off its cache for this site", "TALLY_EIO")
             yield response.body
 
     def publish(self, topic: str, data: Any, **options: Any) -> int:
