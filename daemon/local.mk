@@ -250,6 +250,8 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/location.c \
 	daemon/service/feed.c \
 	daemon/service/feed.h \
+	daemon/service/format.c \
+	daemon/service/format.h \
 	daemon/service/host.c \
 	daemon/service/host.h \
 	daemon/service/host_node.c \

@@ -376,7 +376,15 @@ unsigned apply_expected_voters(struct apply *a)
 
 uint32_t apply_log_format(struct apply *a)
 {
-	return atomic_load(&a->progress.log_format);
+	const struct store_state st = {
+	    .log_format = atomic_load(&a->progress.log_format)};
+
+	return store_log_format(&st);
+}
+
+bool apply_has_log_format(struct apply *a)
+{
+	return atomic_load(&a->progress.log_format) != 0;
 }
 
 uint64_t apply_executed_revision(struct apply *a)

@@ -214,6 +214,8 @@ uint64_t apply_executed_revision(struct apply *a);
 uint32_t apply_log_format(struct apply *a);
 /* Likewise for the number of voters that the cluster should have, or 0. */
 unsigned apply_expected_voters(struct apply *a);
+/* Report whether an entry has stored the log format. Any thread. */
+bool apply_has_log_format(struct apply *a);
 /* Return an upper bound on the last log index that modified key (see entry_key)
  * or its descendants. A snapshot at or after that index is current for key. Any
  * thread. */

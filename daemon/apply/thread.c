@@ -287,7 +287,7 @@ static void apply_announce(struct apply *a, const struct apply_entry *e)
 	tally_assert(e->index == a->last_index);
 	tally_assert(st->applied_index == e->index);
 	hash_history_add(&a->hashes, e->index, &st->hash);
-	atomic_store(&a->progress.log_format, store_log_format(st));
+	atomic_store(&a->progress.log_format, st->log_format);
 	atomic_store(&a->progress.voters, st->voters);
 	/* A reader of executed_revision must find its changes in the buffer. */
 	has_changes = change_buffer_append(a->recent, t);
@@ -834,7 +834,7 @@ static int apply_load(struct apply *a)
 	modified_index_add_all(&a->touched, a->last_index);
 	atomic_store(&a->progress.access_index, a->last_index);
 	change_buffer_reset(a->recent, store_state(t)->revision);
-	atomic_store(&a->progress.log_format, store_log_format(store_state(t)));
+	atomic_store(&a->progress.log_format, store_state(t)->log_format);
 	atomic_store(&a->progress.voters, store_state(t)->voters);
 	atomic_store(&a->progress.executed_revision, store_state(t)->revision);
 	atomic_store(&a->progress.executed_index, a->last_index);

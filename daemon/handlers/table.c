@@ -7,6 +7,7 @@
 #include "daemon/handlers/blob/chunk_grant.h"
 #include "daemon/recovery/backups.h"
 #include "daemon/service/key_use.h"
+#include "daemon/service/format.h"
 #include "daemon/service/voters.h"
 #include "daemon/service/lease_expiry.h"
 #include "daemon/recovery/past.h"
@@ -66,6 +67,7 @@ static const struct service *const services[] = {
     &copies_service,
     &metrics_port_service,
     &control_service,
+    &format_service,
     &voters_service,
     &lease_expiry_service,
     &subscribers_service,

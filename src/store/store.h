@@ -398,8 +398,8 @@ void store_load_set_ancestry(
 /* Omit the revision jump, so that the store is an exact copy of the state. */
 void store_load_keep_revision(struct store_load *l);
 /* Finish the load durably and free l. The store has a new cluster id, applied
- * index 0, no log format, and the counters of saved after a revision jump.
- * *out_hash is the state hash of the records as they were loaded. */
+ * index 0, and the counters of saved after a revision jump. *out_hash is the
+ * state hash of the records as they were loaded. */
 int store_load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash) TALLY_MUST_CHECK;
 void store_load_abort(struct store_load *l);

@@ -328,6 +328,7 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 	st->next_ino = saved->next_ino;
 	st->next_tenant = saved->next_tenant;
 	st->clock_ns = saved->clock_ns;
+	st->log_format = saved->log_format;
 	st->voters = saved->voters;
 	err = l->linked.err ? l->linked.err : load_count(l);
 	for (size_t at = 0; !err && at < l->linked.len; at += 8)

@@ -112,13 +112,15 @@ for w in a b; do
 done
 echo "$(cat "$work/counta") + $(cat "$work/countb") increments"
 
-echo "a single node follows the same rules"
+echo "a single node follows the same rules, even if no client has written to it"
 start_daemon "$work/single"
-tally set key value
+wait_for grep -qr TLE1 "$work/single/data/raft"
 stop_daemon
 PATH=$top_builddir/tests/integ/next:$PATH
 start_daemon "$work/single"
+tally set key value
 expect_status 0 tally upgrade finalize
+expect_match "now writes format $new"
 kill_daemon
 start_daemon "$work/single"
 prints "the cluster already writes format $new" tally upgrade finalize

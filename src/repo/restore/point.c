@@ -82,6 +82,7 @@ static int build_store(struct build *b)
 		store_load_abort(b->load);
 		return rc;
 	}
+	p->state.log_format = 0; /* a new cluster selects its own */
 	rc = store_load_finish(b->load, &p->state, &hash);
 	if (rc)
 		return write_failed(b, rc);
