@@ -44,6 +44,19 @@ static int check_contents(struct host *h, const char *path,
 	return err;
 }
 
+static bool is_of_older_release(struct host *h, const char *path)
+{
+	const struct repo_opts opts = location_opts(h, NULL);
+	struct tally_errmsg unused;
+	struct repo *r = NULL;
+	int err = repo_open(path, &opts, &r, &unused);
+
+	if (!err)
+		err = repo_check_writable(r, &unused);
+	repo_close(r);
+	return err == TALLY_EVERSION;
+}
+
 /* Fail with TALLY_ENOTFOUND if dir, which is NULL if the path does not exist,
  * is not the location. */
 static int identify(struct host *h, struct scheduled_location *p,
@@ -62,6 +75,9 @@ static int identify(struct host *h, struct scheduled_location *p,
 	if (!dir)
 		return was_used ? TALLY_ENOTFOUND : 0;
 	if (!has_head && !will_store)
+		return 0;
+	/* It is never written, and the operator is advised to move it aside. */
+	if (!was_used && is_of_older_release(h, p->path))
 		return 0;
 	if (was_used && (err = check_contents(h, p->path, &head, msg)))
 		return err;

@@ -10,11 +10,9 @@
 #include "repo/snapshot/manifest.h"
 #include "store/journal.h"
 
-#define REPO_RECENT_PREFIX "recent/" /* see catalog_announce */
-
 enum {
 	FRAME_VERSION = 2,
-	FRAME_VERSION_OLD = 1, /* is only read; see repo_open */
+	FRAME_VERSION_OLD = 1, /* is only read; see repo_check_writable */
 	FRAME_HEAD_LEN = 64,
 	FRAME_RAW_MAX = 1 << 30,
 	REPO_NAME_SIZE = 160,

@@ -13,6 +13,7 @@
 #include <zstd.h>
 
 #include "base/mem.h"
+#include "repo/snapshot/manifest_priv.h"
 
 #define TIMELINE_PREFIX "cluster-"
 
@@ -43,39 +44,53 @@ static bool is_cancelled(void *arg)
 	return job_is_cancelled(((struct repo *)arg)->opts.progress);
 }
 
-struct version_check {
+struct version_scan {
 	struct repo *repo;
+	bool has_old;
 	struct tally_errmsg *msg;
 };
 
-static int on_cluster_record(const char *name, uint64_t size, void *arg)
+/* Ends the listing with TALLY_EEXIST at an object of the present version. */
+static int on_versioned(const char *name, uint64_t size, void *arg)
 {
-	const struct version_check *c = arg;
+	struct version_scan *s = arg;
 	struct tally_buf raw = tally_buf(FRAME_HEAD_LEN);
 	struct frame_head head;
 	int err = object_read(
-	    c->repo->objects, name, 0, FRAME_HEAD_LEN, &raw, c->msg);
+	    s->repo->objects, name, 0, FRAME_HEAD_LEN, &raw, s->msg);
 
 	(void)size;
-	if (!err && !frame_peek(tally_buf_bytes(&raw), &head) &&
-	    head.version == FRAME_VERSION_OLD)
-		err = tally_fail(c->msg, TALLY_EVERSION,
-		    "%s is from TallyFS 0.13.0 or earlier, and is only read; "
-		    "move it aside, or configure another location for new backups; "
-		    "`tally restore --from %s --data-dir NEW-DIR` migrates it",
-		    c->repo->location, c->repo->location);
+	if (!err && !frame_peek(tally_buf_bytes(&raw), &head)) {
+		s->has_old |= head.version == FRAME_VERSION_OLD;
+		err = head.version == FRAME_VERSION ? TALLY_EEXIST : 0;
+	}
 	tally_buf_fini(&raw);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Each cluster that has used a location has a record of its latest manifests
- * there, whose version can be read without a key. */
+/* The version of a manifest can be read without its key. A stray backup by an
+ * older node must not stop those of the cluster that uses the location. */
+int repo_check_writable(struct repo *r, struct tally_errmsg *msg)
+{
+	struct version_scan s = {.repo = r, .msg = msg};
+	int err = object_list(
+	    r->objects, MANIFEST_BASES, NULL, on_versioned, &s, msg);
+
+	if (!err)
+		err = object_list(
+		    r->objects, MANIFEST_BACKUPS, NULL, on_versioned, &s, msg);
+	if (err || !s.has_old)
+		return err == TALLY_EEXIST ? 0 : err;
+	return tally_fail(msg, TALLY_EVERSION,
+	    "%s is from TallyFS 0.13.0 or earlier, and is only read; "
+	    "move it aside or use another location; "
+	    "`tally restore --from %s -D NEW-DIR` migrates it",
+	    r->location, r->location);
+}
+
 static int check_version(void *repo, struct tally_errmsg *msg)
 {
-	struct version_check c = {repo, msg};
-
-	return object_list(c.repo->objects, REPO_RECENT_PREFIX, NULL,
-	    on_cluster_record, &c, msg);
+	return repo_check_writable(repo, msg);
 }
 
 struct repo *repo_adopt(struct object_store *objects, const char *location,

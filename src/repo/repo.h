@@ -96,8 +96,7 @@ struct repo {
 	size_t lock_count;
 };
 
-/* Open a directory or s3://BUCKET[/PREFIX], without any I/O on it. If 0.13.0 or
- * an earlier release has used it, every change fails with TALLY_EVERSION. */
+/* Open a directory or s3://BUCKET[/PREFIX], without any I/O on it. */
 int repo_open(const char *location, const struct repo_opts *opts,
     struct repo **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Likewise for an open object store, of which the handle takes ownership. */
@@ -105,6 +104,11 @@ struct repo *repo_adopt(struct object_store *objects, const char *location,
     const struct repo_opts *opts);
 /* Free r, which may be NULL. */
 void repo_close(struct repo *r);
+
+/* Fail with TALLY_EVERSION if all manifests in the location are from 0.13.0 or
+ * earlier. Every change through a handle makes this check until it passes. */
+int repo_check_writable(
+    struct repo *r, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Get the timeline that cluster writes under the current key and branch. */
 int repo_own_timeline(struct repo *r, const uint8_t *cluster,

@@ -71,13 +71,25 @@ def test_a_repository_is_only_read(sandbox, plain):
 
     # The remedy needs no restart.
     location.rename(sandbox.dir / "aside")
-    assert "tally backup accept" in node.tally("backup", "create", status=1).err
-    node.tally("backup", "accept")
     node.tally("backup", "create")
     wait_for(lambda: node.tally("--json", "status").json["verdict"] == "healthy", "health")
     node.stop()
     shutil.rmtree(location)
     (sandbox.dir / "aside").rename(location)
+
+
+def test_an_extracted_backup_is_not_pruned(sandbox, plain):
+    (copy := sandbox.dir / "copy").mkdir()
+    run("tar", "-xf", sandbox.dir / "full.backup", cwd=copy)
+    backup, = tally("--json", "backup", "list", "--from", copy).json["backups"]
+    assert ADVICE in tally("backup", "prune", "--from", copy, "--cluster", backup["cluster_id"],
+                           "--force", "--yes", status=1).err
+
+
+def test_a_stray_backup_does_not_stop_new_ones(sandbox, plain, node):
+    node.tally("backup", "create")
+    shutil.copytree(sandbox.dir / "plain", node.data / "backups", dirs_exist_ok=True)
+    node.tally("backup", "create")
 
 
 def test_an_encrypted_repository_is_recognized_without_its_key(sandbox, encrypted):

@@ -297,7 +297,7 @@ static int load(struct repo *r, const char *prefix, bool with_bases,
 
 int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 {
-	return load(r, "2", true, c, msg);
+	return load(r, MANIFEST_BACKUPS, true, c, msg);
 }
 
 int catalog_load_bases(
@@ -328,8 +328,8 @@ static struct repo_name recent_name(const uint8_t *cluster)
 {
 	struct repo_name name;
 
-	(void)snprintf(name.s, sizeof(name.s), REPO_RECENT_PREFIX "%s",
-	    repo_cluster_hex(cluster).s);
+	(void)snprintf(
+	    name.s, sizeof(name.s), "recent/%s", repo_cluster_hex(cluster).s);
 	return name;
 }
 

@@ -7,6 +7,7 @@
 
 #include "repo/object_priv.h"
 
+#define MANIFEST_BACKUPS "2" /* the prefix of every ID */
 #define MANIFEST_BASES "bases/"
 
 struct repo_name manifest_name(const struct manifest *m);
