@@ -201,6 +201,18 @@ int query_removal(struct store_txn *t, const struct query_scope *s,
 	return 0;
 }
 
+int fsm_check_not_removed(struct fsm_ctx *c, uint64_t ino)
+{
+	uint8_t buf[REMOVED_KEY_LEN];
+	struct tally_bytes key;
+	const int err =
+	    store_get(c->txn, STORE_USAGE, removed_key(buf, ino), &key);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return TALLY_EEXIST;
+}
+
 /* Remove a change from the index, unless its file has been removed again. */
 static int feed_unindex(
     struct fsm_ctx *c, struct tally_bytes key, struct tally_bytes value)

@@ -334,6 +334,8 @@ int history_gaps_get(
 int fsm_savepoint(struct fsm_ctx *c);
 void fsm_rollback(struct fsm_ctx *c, const struct fsm_ctx *before);
 
+/* Return TALLY_EEXIST if the feed has the removal of any tenant's file ino. */
+int fsm_check_not_removed(struct fsm_ctx *c, uint64_t ino);
 /* Discard a bounded number of old change records. */
 int fsm_change_trim(struct fsm_ctx *c);
 

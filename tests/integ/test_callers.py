@@ -348,7 +348,8 @@ def test_inode_numbers_are_unique(root):
     ino = root.post("fs/write?path=u/a&ino_seed=7", "1")["ino"]
     root.post("fs/write?path=u/b&ino_seed=7", "1", fails="EEXIST")
     root.post(f"fs/unlink?at={ino}")
-    # Knowing the number of a removed file does not help to claim it.
+    # Knowing the number of a removed file does not help to claim it, nor does its seed.
+    root.post("fs/write?path=u/b&ino_seed=7", "1", fails="EEXIST")
     assert root.post(f"fs/write?path=u/b&ino_seed={ino}", "1")["ino"] != ino
 
 

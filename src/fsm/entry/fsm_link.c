@@ -41,7 +41,10 @@ int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino)
 	struct tally_bytes names;
 	const int err = query_names(c->txn, ino, &names);
 
-	return !err && names.len ? TALLY_EEXIST : err;
+	if (err || names.len)
+		return err ? err : TALLY_EEXIST;
+	/* A removed file may still be open, and be locked by its number. */
+	return fsm_check_not_removed(c, ino);
 }
 
 int fsm_index_name(
