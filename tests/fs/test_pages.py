@@ -61,6 +61,7 @@ class Drop:
             fd = os.open(self.path, APPEND)  # later, this would wait for the read too
             self.hold.touch()
             wait_for(self.hold.read_text, "the read")
+            os.utime(f"{there}/blobs/large")  # a lock retains the pages of an unchanged file
             call(fd)
 
         self.content = os.urandom(CHUNK)  # a whole chunk, so that an append reads nothing
