@@ -121,10 +121,10 @@ newer_format() {
 import sys
 p = sys.argv[1]
 b = open(p, "rb").read()
-old = b"format" + bytes([9, 0, 0, 0, 255 - 9])
+old = b"format" + bytes([10, 0, 0, 0, 255 - 10])
 if old not in b:
     sys.exit("no format in " + p)
-open(p, "wb").write(b.replace(old, b"format" + bytes([10, 0, 0, 0, 255 - 10])))
+open(p, "wb").write(b.replace(old, b"format" + bytes([11, 0, 0, 0, 255 - 11])))
 EOF
 }
 
