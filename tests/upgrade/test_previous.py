@@ -19,14 +19,14 @@ def old():
     built = run(HERE / "build-commit", PREVIOUS, status=(0, SKIPPED))
     if built.status or NO_FUSE:
         pytest.skip(NO_FUSE or built.out.strip())
-    return {"PATH": f"{built.out.strip()}:/usr/bin:/bin"}
+    return {"PATH": f"{built.out.strip()}:/usr/bin:/bin", "TEST_TALLY_MALFORMED": ""}
 
 
 def test_the_commands_in_the_refusal_migrate_a_node(sandbox, old):
     node, new = Node(sandbox, "old", env=old, socket_only=True).start(), Node(sandbox, "new")
     node.tally("set", "/blobs/file", "contents")
     node.stop()
-    refusal = run("tallyd", "-D", node.data, "-s", node.socket, status=3).err
+    refusal = run("tallyd", "-D", node.data, "-s", node.socket, status=3).err.splitlines()[-1]
     *saves, restore = re.findall("`(.*?)`", refusal.replace("NEW-DIR", str(new.data)))
     node.start()
     for command in saves:
