@@ -127,7 +127,8 @@ prints "the cluster already writes format $new" tally upgrade finalize
 expect_status 0 tally get key
 tally backup create
 stop_daemon
-refused 1 'later version' tally restore --from "$work/single/data/backups" -D "$work/never"
+refused 1 'later version' "$top_builddir/tally" restore --from "$work/single/data/backups" \
+	-D "$work/never"
 
 echo "a new cluster has the newest format, even if its first start fails"
 port=$(free_ports 1)

@@ -10,7 +10,7 @@ from base64 import b64decode
 from tallytest import BUILD, SOURCE, Cluster, Node, require, run, tally
 
 FIXTURES = SOURCE / "tests/data/frozen"
-NEXT_RELEASE = BUILD / "tests/integ/next"  # has a tallyd that supports one more log format
+NEXT_RELEASE = BUILD / "tests/integ/next"  # tallyd and tally with one more log format
 # These protect nothing but the fixtures.
 SECRET = "test-only-cluster-secret-of-the-frozen-fixtures"
 BACKUP_KEY = "test-only-backup-key-of-the-frozen-fixtures"

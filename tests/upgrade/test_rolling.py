@@ -202,11 +202,12 @@ class Rollouts(Load):
 
 
 def next_release(sandbox, current):
-    """Return `current` with a tallyd that supports one more log format."""
+    """Return `current` with a tallyd and a tally that support one more log format."""
     directory = sandbox.dir / "next"
     directory.mkdir()
-    (directory / "tallyd").symlink_to(frozen.NEXT_RELEASE / "tallyd")
-    for name in "tally", "tallyfs", "libtally.so.0.0.0":
+    for name in "tally", "tallyd":
+        (directory / name).symlink_to(frozen.NEXT_RELEASE / name)
+    for name in "tallyfs", "libtally.so.0.0.0":
         (directory / name).symlink_to(current.dir / name)
     return Release("new", directory, current.python)
 
