@@ -56,7 +56,7 @@ def test_clients_work_or_are_refused(sandbox, node, old):
     key = sandbox.write("key", node.create_key())
     env = {**old, "TALLY_URL": node.url(), "TALLY_KEY": key, "TALLY_SOCKET": None}
     mount = Mount(sandbox, node, "mount", f"keyfile={key}", source=node.url(),
-                  wrapper=["env", f"PATH={old['PATH']}"]).start()
+                  wrapper=["env", *(f"{name}={value}" for name, value in old.items())]).start()
     for name, script in {"set": "tally set $0 1", "locked": "tally lock job tally set $0 1",
                          "file": "echo 1 >$1/keys/$0",
                          "flocked": "flock $1/keys/lock sh -c 'echo 1 >$0' $1/keys/$0"}.items():
