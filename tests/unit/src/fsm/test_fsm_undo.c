@@ -458,7 +458,8 @@ START_TEST(a_blob_is_moved_back_although_its_chunks_are_not_retained)
 }
 END_TEST
 
-/* A client chooses the inode number of a file, and can use it again. */
+/* A client chooses the inode number of a file, and can use it again once the
+ * change feed has forgotten its removal. */
 START_TEST(a_key_is_not_linked_to_a_blob_with_its_old_number)
 {
 	struct cmd blob = on_blob(tfsm_op(CMD_SET, "a")), key;
@@ -474,6 +475,10 @@ START_TEST(a_key_is_not_linked_to_a_blob_with_its_old_number)
 	link_to("a", "b");
 	removed = run(tfsm_op(CMD_DELETE, "a"));
 	run(tfsm_op(CMD_DELETE, "b"));
+	ck_assert_int_eq(tfsm_run(&f, &blob), TALLY_EEXIST);
+	f.now_ns += (int64_t)(FSM_CHANGE_AGE_MAX_S + 2) * NS_PER_S;
+	for (int i = 0; i < 4; i++) /* each trims a few changes */
+		set("other", "");
 	created = run(blob);
 	run(on_blob(touch));
 	ck_assert(!revert("", removed, created, UNDO_SKIP));
