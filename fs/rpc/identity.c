@@ -34,16 +34,10 @@ const char *remote_format_reader(
 const char *remote_format_fence(
     const struct caller *c, char buf[REMOTE_FENCE_MAX])
 {
-	uint64_t session = c->fence.session;
-
-	/* Before log format 13, only this header has an effect. It would make
-	 * the control files for API keys and tenants fail there. */
-	if (!session && c->identity == CALLER_CHECKED)
-		session = c->fence.job;
-	if (!session)
+	if (!c->fence.session)
 		return NULL;
 	(void)snprintf(buf, REMOTE_FENCE_MAX,
-	    c->fence.ino ? "%" PRIu64 ":%" PRIu64 : "%" PRIu64, session,
-	    c->fence.ino);
+	    c->fence.ino ? "%" PRIu64 ":%" PRIu64 : "%" PRIu64,
+	    c->fence.session, c->fence.ino);
 	return buf;
 }
