@@ -160,9 +160,10 @@ static void warn_unreachable(
 		    opts->source, why);
 }
 
-/* Returns false, and says why, if the tenant or -o subdir is known to be
- * missing. The root inode n retains the attributes found for -o subdir, since
- * an implicit directory may lose its last entry before the first request. */
+/* Returns false, and says why, if the daemon does not understand this mount, or
+ * if the tenant or -o subdir is known to be missing. The root inode n retains
+ * the attributes found for -o subdir, since an implicit directory may lose its
+ * last entry before the first request. */
 static bool check_root(const struct options *opts, struct remote *r,
     struct inode *n, const struct remote_at *root)
 {
@@ -179,13 +180,13 @@ static bool check_root(const struct options *opts, struct remote *r,
 		    tree_name(opts->subdir_space), root->path);
 		return false;
 	}
-	if (err == TALLY_ENOTENANT) {
+	if (err == TALLY_ENOTENANT || err == TALLY_EINVAL) {
 		(void)fprintf(stderr, "tallyfs: %s\n", c.msg.text);
 		return false;
 	}
 	if (!err && *root->path)
 		attr_cache_set_local(n, &attr);
-	if (err == TALLY_EAUTH || err == TALLY_EPERM || err == TALLY_EINVAL)
+	if (err == TALLY_EAUTH || err == TALLY_EPERM)
 		(void)fprintf(stderr,
 		    "tallyfs: %s denies this mount access: %s%s\n",
 		    opts->source, c.msg.text,

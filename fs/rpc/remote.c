@@ -105,6 +105,7 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	    .deadline_ms = REMOTE_AWAY_MS,
 	    /* During an outage, a proxy may present its default site. */
 	    .outlasts_distrust = opts->timeout_ms > REMOTE_AWAY_MS,
+	    .is_mount = true,
 	    .linearizable = opts->linearizable};
 	uint64_t id = supervisor_id();
 	struct remote *r;
@@ -419,9 +420,7 @@ static int exchange(struct remote *r, const struct tally_request *call,
 	if (!a->is_malformed || tally_clock_mono_ms() < r->next_warning_ms)
 		return err;
 	r->next_warning_ms = tally_clock_mono_ms() + MALFORMED_PAUSE_MS;
-	tally_log(TALLY_LOG_WARN,
-	    "the daemon refused a request as malformed; "
-	    "upgrade it if it is older than tallyfs, or else report a bug",
+	tally_log(TALLY_LOG_WARN, "the daemon refused a request as malformed",
 	    F_BYTES(
 		"path", tally_bytes(call->target, strcspn(call->target, "?"))),
 	    F_STR("reason", a->error.text), F_END);

@@ -208,7 +208,9 @@ static int client_put_head(struct client_run *r)
 		    (unsigned)geteuid(), (unsigned)getegid());
 	if (r->key && !call->is_read)
 		client_put_user(call, b);
-	if (r->key && call->caller)
+	/* Daemons before 0.14.0 refuse this header, and so each request of a
+	 * mount. A shell would not notice if they refused only some writes. */
+	if (r->t->is_mount)
 		tally_buf_printf(
 		    b, "X-Tally-Key-Holder: %u\r\n", (unsigned)geteuid());
 	if (call->job_fence)
@@ -759,6 +761,17 @@ static int client_resume(struct client_run *r, struct tally_attempts *earlier)
 	return err;
 }
 
+/* Only a daemon of another release can misunderstand a correct program. */
+static void client_explain_malformed(
+    const struct tally_request *call, struct tally_response *a, int err)
+{
+	const struct tally_errmsg why = a->error;
+
+	tally_report_malformed(call->method, call->target, why.text);
+	(void)tally_fail(&a->error, err,
+	    "%s; upgrade the daemon if it is older than this client", why.text);
+}
+
 int tally_stream(struct tally *t, const struct tally_request *call,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
     struct tally_response *a)
@@ -806,8 +819,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	if (call->has_user_syntax)
 		a->is_malformed = false;
 	if (a->is_malformed)
-		tally_report_malformed(
-		    call->method, call->target, a->error.text);
+		client_explain_malformed(call, a, err);
 	tally_buf_fini(&r.head);
 	return err;
 }

@@ -48,6 +48,7 @@ struct tally_opts {
 	unsigned connect_ms;  /* fail after this long without reaching any
 				 server; 0 = at the deadline */
 	bool outlasts_distrust; /* treat refused certificates as an outage */
+	bool is_mount;          /* send X-Tally-Key-Holder */
 	bool linearizable;      /* false = local reads with read-your-writes */
 	bool cache; /* value functions use the cache, whose entries expire and
 		       may be evicted */

@@ -187,6 +187,7 @@ int tally_open(
 	t->health_ms = CLIENT_HEALTH_MS;
 	t->linearizable = opts->linearizable;
 	t->outlasts_distrust = opts->outlasts_distrust;
+	t->is_mount = opts->is_mount;
 	t->cache = opts->cache;
 	err = open_sources(t, opts->source, msg);
 	if (!err && opts->key_file)

@@ -359,6 +359,7 @@ struct tally {
 	unsigned resolve_ms; /* the limit for tally_lookup_first */
 	unsigned health_ms;  /* CLIENT_HEALTH_MS except in tests */
 	bool outlasts_distrust;
+	bool is_mount;
 	bool linearizable;
 	bool cache;
 	int failure; /* see tally_open_failing; otherwise 0 */

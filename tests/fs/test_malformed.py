@@ -31,7 +31,8 @@ def report(sandbox, monkeypatch):
 ])
 def test_a_malformed_request_is_recorded(sandbox, shared_node, report, replacement, reason):
     proxy = start_proxy(sandbox, shared_node, PROXY_REPLACE=replacement)
-    assert tally("-u", proxy, "-k", shared_node.key_file(), "get", "a", status=None).status
+    result = tally("-u", proxy, "-k", shared_node.key_file(), "get", "a", status=None)
+    assert result.status and "upgrade the daemon if it is older" in result.err
     assert reason in report.read_text()
 
 
@@ -52,3 +53,10 @@ def test_a_mount_warns_although_it_has_a_fallback(sandbox, shared_node, report):
     mount = Mount(sandbox, shared_node, "mount", url=proxy).start()
     mount.wait_for_log("WARN.*refused a request as malformed.*/watch")
     assert 'unknown argument "late"' in report.read_text()
+
+
+def test_a_daemon_that_does_not_understand_the_mount_is_refused(sandbox, shared_node, report):
+    proxy = start_proxy(sandbox, shared_node, PROXY_REPLACE="X-Tally-Key-Holder X-Tally-Bogus")
+    mount = Mount(sandbox, shared_node, "mount", url=proxy).launch()
+    assert mount.wait() == 1
+    assert "upgrade the daemon" in mount.log()

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """This build meets the programs of the release in `previous-release`, which has another format."""
+import itertools
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -14,12 +16,14 @@ SKIPPED = 77
 
 
 @pytest.fixture
-def old():
+def old(monkeypatch):
     """The environment that selects the previous release."""
     built = run(HERE / "build-commit", PREVIOUS, status=(0, SKIPPED))
     if built.status or NO_FUSE:
         pytest.skip(NO_FUSE or built.out.strip())
-    return {"PATH": f"{built.out.strip()}:/usr/bin:/bin", "TEST_TALLY_MALFORMED": ""}
+    monkeypatch.setenv("TEST_TALLY_MALFORMED", "")  # such requests are expected
+    directory = built.out.strip()
+    return {"PATH": f"{directory}:/usr/bin:/bin", "PYTHONPATH": f"{directory}/python"}
 
 
 def test_the_commands_in_the_refusal_migrate_a_node(sandbox, old):
@@ -52,18 +56,49 @@ def test_a_peer_is_refused(sandbox, old, older):
     assert len(cluster[1].tally("--json", "member", "list").json["members"]) == 1
 
 
-def test_clients_work_or_are_refused(sandbox, node, old):
-    key = sandbox.write("key", node.create_key())
-    env = {**old, "TALLY_URL": node.url(), "TALLY_KEY": key, "TALLY_SOCKET": None}
-    mount = Mount(sandbox, node, "mount", f"keyfile={key}", source=node.url(),
-                  wrapper=["env", *(f"{name}={value}" for name, value in old.items())]).start()
-    for name, script in {"set": "tally set $0 1", "locked": "tally lock job tally set $0 1",
-                         "file": "echo 1 >$1/keys/$0",
-                         "flocked": "flock $1/keys/lock sh -c 'echo 1 >$0' $1/keys/$0"}.items():
-        result = run("sh", "-c", script, name, mount, env=env, status=None)
-        stored = node.tally("get", name, status=None).out.strip()
-        assert stored == ("" if result.status else "1"), script
-        assert not result.status or "upgrade" in result.err + mount.log(), script
+WRITES = {
+    "tally": "tally set /$0 new",
+    "locked_tally": "tally lock job tally set /$0 new",
+    "python": f"{sys.executable} -B -c 'import sys, tallyfs; "
+              "tallyfs.Client().set(sys.argv[1], \"new\")' /$0",
+    "file": "echo new >$1/$0",
+    "locked_file": "tally lock job sh -c 'echo new >$0' $1/$0",
+    "flocked_file": "flock $1/keys/lock sh -c 'echo new >$0' $1/$0",
+}
+
+
+@pytest.mark.parametrize("has_key", [False, True], ids=["socket", "key"])
+@pytest.mark.parametrize("older", ["client", "daemon"])
+def test_clients_work_or_are_refused(sandbox, old, older, has_key):
+    """The mount starts while the daemon is down, so it cannot refuse that at once."""
+    node = Node(sandbox, "node", env=old if older == "daemon" else {}).start()
+    new = {"PATH": f"{BUILD}:/usr/bin:/bin", "PYTHONPATH": SOURCE / "src/python"}
+    env = old if older == "client" else new
+    source, options = node.socket, []
+    if has_key:
+        source, options = node.url(), [f"keyfile={node.key_file()}"]
+    node.stop()
+    mount = Mount(sandbox, node, "mount", *options, source=source,
+                  wrapper=["env", *(f"{name}={value}" for name, value in env.items())]).start()
+    node.start()
+    env = {**env, "TALLY_SOCKET": node.socket}
+    if has_key:
+        env |= {"TALLY_SOCKET": None, "TALLY_URL": source, "TALLY_KEY": node.key_file()}
+    for space, (name, script) in itertools.product(["keys", "blobs", "cache"], WRITES.items()):
+        node.tally("-s", node.socket, "set", f"/{space}/{name}", "old")
+        result = run("sh", "-c", script, f"{space}/{name}", mount, env=env, status=None)
+        stored = mount.stored(space, name).strip()
+        assert stored == (b"old" if result.status else b"new"), (space, name)
+        explanation = result.err if name in ("tally", "python") else result.err + mount.log()
+        assert not result.status or "upgrade" in explanation, (space, name)
+
+
+@pytest.mark.parametrize("has_key", [False, True], ids=["socket", "key"])
+def test_an_older_daemon_is_not_mounted(sandbox, old, has_key):
+    node = Node(sandbox, "node", env=old).start()
+    mount = Mount(sandbox, node, "mount", source=None if has_key else node.socket).launch()
+    assert mount.wait() == 1
+    assert "upgrade the daemon" in mount.log()
 
 
 def test_every_setting_is_accepted(sandbox, old):
