@@ -439,7 +439,8 @@ struct query_scope fsm_query_scope(const struct fsm_ctx *c);
 /* Check the quota for this many additional bytes and entries. */
 int fsm_check_growth(
     struct fsm_ctx *c, uint64_t bytes, uint64_t entries, struct cmd_result *r);
-/* Return TALLY_EEXIST if any entry has this inode number. */
+/* Return TALLY_EEXIST if an entry, a lock or a removal in the change feed has
+ * this inode number. */
 int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino);
 /* Return TALLY_ESESSION unless every lock that the fence names is held. */
 int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence);

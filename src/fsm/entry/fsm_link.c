@@ -39,11 +39,15 @@ int query_names(struct store_txn *t, uint64_t ino, struct tally_bytes *out)
 int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino)
 {
 	struct tally_bytes names;
-	const int err = query_names(c->txn, ino, &names);
+	uint64_t fence;
+	int err = query_names(c->txn, ino, &names);
 
 	if (err || names.len)
 		return err ? err : TALLY_EEXIST;
 	/* A removed file may still be open, and be locked by its number. */
+	err = query_fence(c->txn, ino, &fence);
+	if (err != TALLY_ENODATA)
+		return err ? err : TALLY_EEXIST;
 	return fsm_check_not_removed(c, ino);
 }
 

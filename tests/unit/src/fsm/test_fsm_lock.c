@@ -1002,6 +1002,29 @@ START_RANDOM_TEST(random_requests_preserve_invariants, 1)
 }
 END_TEST
 
+/* Any client can flush a removal out of the change feed. */
+START_TEST(the_number_of_a_locked_file_is_not_reused)
+{
+	struct cmd create = tfsm_op(CMD_SET, "a");
+	const struct cmd remove = tfsm_op(CMD_DELETE, "a");
+
+	ino = create.new_ino = tally_ino_from_seed(1);
+	for (int is_posix = 0; is_posix < 2; is_posix++) {
+		const uint64_t s = session();
+
+		ck_assert_int_eq(tfsm_run(&f, &create), 0);
+		ck_assert_int_eq(
+		    is_posix ? do_range(s, 0, 0, 9) : do_flock(s, 1, 0, 0), 0);
+		ck_assert_int_eq(tfsm_run(&f, &remove), 0);
+		f.now_ns += (int64_t)(FSM_CHANGE_AGE_MAX_S + 2) * NS_PER_S;
+		for (int i = 0; i < 4; i++) /* each trims a few changes */
+			ck_assert_int_eq(tfsm_set(&f, "other", ""), 0);
+		ck_assert_int_eq(tfsm_run(&f, &create), TALLY_EEXIST);
+		ck_assert_int_eq(end(CMD_SESSION_CLOSE, s), 0);
+	}
+}
+END_TEST
+
 /* Request the name "f", and return whether it is granted. */
 static bool request_name(uint64_t s, uint32_t flags)
 {
@@ -1130,6 +1153,7 @@ int main(void)
 	    deadlock_is_refused,
 	    deadlock_search_is_bounded,
 	    random_requests_preserve_invariants,
+	    the_number_of_a_locked_file_is_not_reused,
 	    waiters_for_a_name_are_served_in_order,
 	    a_waiter_for_the_file_does_not_hold_the_name,
 	    random_names_preserve_invariants,
