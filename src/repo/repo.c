@@ -50,7 +50,8 @@ struct version_scan {
 	struct tally_errmsg *msg;
 };
 
-/* Ends the listing with TALLY_EEXIST at an object of the present version. */
+/* Ends the listing with TALLY_EEXIST at a manifest of the present version.
+ * Other objects may belong to a location inside this one. */
 static int on_versioned(const char *name, uint64_t size, void *arg)
 {
 	struct version_scan *s = arg;
@@ -62,7 +63,9 @@ static int on_versioned(const char *name, uint64_t size, void *arg)
 	(void)size;
 	if (!err && !frame_peek(tally_buf_bytes(&raw), &head)) {
 		s->has_old |= head.version == FRAME_VERSION_OLD;
-		err = head.version == FRAME_VERSION ? TALLY_EEXIST : 0;
+		if (head.version == FRAME_VERSION &&
+		    manifest_parse_name(name, &(struct manifest){0}))
+			err = TALLY_EEXIST;
 	}
 	tally_buf_fini(&raw);
 	return err == TALLY_ENOTFOUND ? 0 : err;

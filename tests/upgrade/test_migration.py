@@ -86,6 +86,15 @@ def test_an_extracted_backup_is_not_pruned(sandbox, plain):
                            "--force", "--yes", status=1).err
 
 
+def test_a_new_location_inside_it_does_not_make_it_writable(sandbox, plain):
+    old = shutil.copytree(sandbox.dir / "plain", sandbox.dir / "old")
+    backup, *_ = tally("--json", "backup", "list", "--from", old).json["backups"]
+    node = Node(sandbox, socket_only=True, config={"backup": {"dir": old / "2027"}})
+    node.start().tally("backup", "create")
+    assert ADVICE in tally("backup", "prune", "--from", old, "--cluster", backup["cluster_id"],
+                           "--force", "--yes", status=1).err
+
+
 def test_a_stray_backup_does_not_stop_new_ones(sandbox, plain, node):
     node.tally("backup", "create")
     shutil.copytree(sandbox.dir / "plain", node.data / "backups", dirs_exist_ok=True)
