@@ -39,7 +39,7 @@ int peek_check_release(const char *data_dir, struct tally_errmsg *msg)
 		return 0;
 	return tally_fail(msg, TALLY_EVERSION,
 	    "%s was written by TallyFS 0.13.0 or earlier, and has not been changed; "
-	    "to move the whole cluster, start that release again, "
+	    "to move the whole cluster, start that release again on every node, "
 	    "and run `tally backup create` and `tally backup download latest FILE`, "
 	    "then with this one `tally restore --from FILE --data-dir NEW-DIR`; see MIGRATION.md",
 	    data_dir);

@@ -6,6 +6,7 @@ ship_tests = \
 	tests/ship/dm_crypt.sh \
 	tests/ship/kubernetes.sh \
 	tests/ship/lintian.sh \
+	tests/ship/migration.sh \
 	tests/ship/production.sh \
 	tests/ship/reboot.sh \
 	tests/ship/runbook.sh \
