@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Private networks and mounts. They need root."""
+import contextlib
 import ctypes
+import itertools
 import os
 import subprocess
 from pathlib import Path
@@ -9,6 +11,8 @@ from .process import BUILD, require, run, skip
 from .wait import wait_for
 
 CLONE_NEWNS = 0x20000
+CLONE_NEWNET = 0x40000000
+tables = itertools.count()
 
 
 def unshare_mounts():
@@ -21,6 +25,30 @@ def unshare_mounts():
         if "/tally-integ-" in (path := line.split()[1]):
             run("umount", "--lazy", "--no-canonicalize", path, status=None)
     return True
+
+
+def unshare_network():
+    """Move this thread, and what it starts from now on, to a network with only a loopback device."""
+    os.environ["PATH"] += ":/usr/sbin"
+    require("ip", "nft")
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
+        skip("cannot create a network namespace")
+    run("ip", "link", "set", "lo", "up")
+
+
+@contextlib.contextmanager
+def dropped_packets(to_ports=(), from_ports=()):
+    """Silently drop TCP packets to and from these ports. Call unshare_network() first."""
+    assert os.readlink("/proc/thread-self/ns/net") != os.readlink(f"/proc/{os.getppid()}/ns/net")
+    table = f"ip cut{next(tables)}"
+    rules = [f"tcp dport {port}" for port in to_ports] + [f"tcp sport {port}" for port in from_ports]
+    run("nft", "-f", "-", input="\n".join([
+        f"add table {table}", f"add chain {table} c {{ type filter hook input priority 0; }}",
+        *(f"add rule {table} c {rule} drop" for rule in rules), ""]))
+    try:
+        yield
+    finally:
+        run("nft", f"delete table {table}")
 
 
 class Network:
