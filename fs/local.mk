@@ -16,6 +16,7 @@ libfs_a_SOURCES = \
 	fs/blob/pending.h \
 	fs/blob/ranges.c \
 	fs/blob/ranges.h \
+	fs/blob/read.c \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
 	fs/blob/chunk_keepalive.c \

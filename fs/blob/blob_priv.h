@@ -5,6 +5,7 @@
 #ifndef TALLY_FS_BLOB_BLOB_PRIV_H
 #define TALLY_FS_BLOB_BLOB_PRIV_H
 
+#include "fs/blob/chunk_keepalive.h"
 #include "fs/blob/edits.h"
 #include "fs/blob/pages.h"
 #include "fs/core/attr_cache.h"
@@ -50,6 +51,14 @@ struct blob {
 	tally_msec sent_ms;            /* its first attempt */
 };
 
+/* handle.data */
+struct blob_file {
+	struct reader *reader;
+	struct chunk_keepalive_entry retained;
+	uint64_t generation; /* when it was opened */
+	bool has_lost; /* writes, to a removal; protected by the I/O lock */
+};
+
 /* Return true if no replacement from elsewhere lies between b's base and this
  * version. inode.lock is held. */
 static inline bool blob_is_followed(
@@ -61,7 +70,7 @@ static inline bool blob_is_followed(
 	       generation == b->own_generation;
 }
 
-/* --- blob.c and getattr.c; these take the locks that they need */
+/* --- blob.c, getattr.c and read.c; these take the locks that they need */
 
 /* Return the state of n, creating it if necessary. */
 struct blob *blob_of(struct inode *n);
@@ -73,6 +82,9 @@ int blob_update(struct fs *fs, struct caller *c, struct inode *n,
 /* See inode_ops.getattr. */
 int blob_getattr(struct fs *fs, struct caller *c, struct inode *n,
     struct inode_stat *out) TALLY_MUST_CHECK;
+/* See file_ops.read. */
+int blob_read(struct fs *fs, struct caller *c, struct handle *h,
+    uint64_t offset, size_t len, struct file_data *out) TALLY_MUST_CHECK;
 
 /* --- blob.c, with the I/O lock held */
 
