@@ -19,6 +19,7 @@ enum header {
 	H_USER,
 	H_FENCE,
 	H_JOB_FENCE,
+	H_ABANDONED,
 	H_IDEMPOTENCY_KEY,
 	H_IF_MATCH,
 	H_IF_NONE_MATCH,
@@ -52,6 +53,7 @@ static const struct {
 	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and accompanied by an API key"},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
     [H_JOB_FENCE] = {"X-Tally-Job-Fence", 0, "the number of a session"},
+    [H_ABANDONED] = {"X-Tally-Abandoned", 0, "a number"},
     [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},
     [H_IF_MATCH] = {"If-Match", OP_IF_MATCH, "one revision"},
     [H_IF_NONE_MATCH] = {"If-None-Match", OP_IF_ABSENT | OP_IF_CHANGED,
@@ -147,6 +149,8 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 		return parse_fence(v, &h->fence);
 	case H_JOB_FENCE:
 		return args_parse_u64(v, 10, &h->fence.job) && h->fence.job;
+	case H_ABANDONED:
+		return args_parse_u64(v, 10, &h->fence.abandoned);
 	case H_IDEMPOTENCY_KEY:
 		h->idempotency_key = v;
 		return v.len && v.len <= CMD_IDEM_MAX;

@@ -94,6 +94,8 @@ static const char *refusal_text(const struct request *r, int err)
 		return "no leader within the deadline, or it is overloaded; the write was not applied, try again";
 	case TALLY_EUNKNOWN:
 		return "outcome unknown: read the entry, or repeat the request with the same idempotency key";
+	case TALLY_EAGAIN:
+		return "X-Tally-Abandoned is lower than in a lock request of the session; the write was not applied, try again";
 	case TALLY_EBUSY:
 		return "too many writes are queued; this one was not applied, try again";
 	case TALLY_EXDEV:

@@ -359,7 +359,6 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 	if (err == TALLY_EPERM && !o->c.msg.text[0] && n &&
 	    n->space == SPACE_VIRTUAL)
 		(void)tally_fail(&o->c.msg, err, "%s", tree_hint(n->row));
-	locks_record_failure(o->fs->locks, &o->c, err);
 	if (err && !o->is_reported && (what || !is_usual))
 		o->fs->record_error(
 		    o->fs, &o->c, what ? what : "read", name, err);

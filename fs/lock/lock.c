@@ -158,18 +158,6 @@ void locks_fence_earlier(struct locks *l, struct caller *c, uint64_t session)
 	(void)pthread_mutex_unlock(&l->mutex);
 }
 
-void locks_record_failure(struct locks *l, const struct caller *c, int err)
-{
-	if (!err || !c->fence.session)
-		return;
-	(void)pthread_mutex_lock(&l->mutex);
-	if (l->intact_since ? c->fence.session >= l->intact_since
-			    : c->fence.session == l->session)
-		l->write_in_doubt |= err == TALLY_EUNKNOWN ||
-				     err == TALLY_EINTR || err == TALLY_EIO;
-	(void)pthread_mutex_unlock(&l->mutex);
-}
-
 void locks_restore(
     struct locks *l, const void *file, struct supervisor_handle *record)
 {

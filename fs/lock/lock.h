@@ -15,6 +15,10 @@
  * ended session are lost, unless they can be reclaimed (reclaim.c): covered
  * changes fail until they are unlocked.
  *
+ * The session outlives an unlock. A covered write whose outcome is unknown
+ * still cannot reach the next holder, because each lock and unlock request
+ * cancels such writes (X-Tally-Abandoned in doc/API.md).
+ *
  * Every function is thread-safe. "file" identifies an open file description
  * and is never dereferenced.
  */
@@ -85,8 +89,6 @@ int locks_check(
     struct locks *l, struct caller *c, const void *file) TALLY_MUST_CHECK;
 /* Whether c is fenced by a session that has ended or whose lease has lapsed. */
 bool locks_fence_in_doubt(struct locks *l, const struct caller *c);
-/* Report the result of a request. Does nothing unless it was fenced. */
-void locks_record_failure(struct locks *l, const struct caller *c, int err);
 
 /* --- locking */
 

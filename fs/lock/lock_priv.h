@@ -68,7 +68,6 @@ struct locks {
 	tally_msec used_ms;   /* time of the last lock or unlock */
 	bool lapsed;          /* the passing of until_ms has been handled */
 	tally_msec lapsed_ms; /* time of that, or of the session's loss */
-	bool write_in_doubt;  /* a fenced write has an unknown outcome */
 	bool is_reclaiming;   /* no range may be added or removed meanwhile */
 	/* No lock was lost from this session up to the current one;
 	 * 0 = none. */

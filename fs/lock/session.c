@@ -70,7 +70,7 @@ static struct lock_wait *session_oldest_wait(const struct locks *l)
 static void session_forget(struct locks *l)
 {
 	l->session = *supervisor_session() = 0;
-	l->lapsed = l->write_in_doubt = false;
+	l->lapsed = false;
 	session_wake(l);
 }
 
@@ -394,12 +394,6 @@ void session_unlock(
 	l->used_ms = tally_clock_boot_ms();
 	if (!l->session)
 		return;
-	/* A delayed write must not be applied after the next holder's. Ending
-	 * the session guarantees that; a plain unlock does not. */
-	if (l->write_in_doubt && session_may_close(l)) {
-		session_close(l);
-		return;
-	}
 	call.deadline_ms = LOCKS_CALL_MS;
 	(void)pthread_mutex_unlock(&l->mutex);
 	err = remote_unlock(l->remote, c, &call);

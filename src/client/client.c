@@ -216,6 +216,9 @@ static int client_put_head(struct client_run *r)
 	if (call->job_fence)
 		tally_buf_printf(
 		    b, "X-Tally-Job-Fence: %" PRIu64 "\r\n", call->job_fence);
+	if (!call->is_read && r->t->abandoned)
+		tally_buf_printf(
+		    b, "X-Tally-Abandoned: %" PRIu64 "\r\n", r->t->abandoned);
 	if (call->headers)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)
@@ -595,6 +598,15 @@ static bool client_is_too_late(const struct client_run *r, int code)
 	       r->wait.deadline_ns - tally_clock_mono_ns() < r->reserve_ns;
 }
 
+static bool client_was_refused_enough(const struct client_run *r, int code)
+{
+	const tally_nsec limit_ns = (tally_nsec)r->call->refused_ms * NS_PER_MS;
+
+	if (!limit_ns || code == TALLY_ECONN || r->maybe_done)
+		return false;
+	return tally_clock_mono_ns() - r->began_ns >= limit_ns;
+}
+
 /* Return the pause after every source has been tried. An outage counts from its
  * start, so that a series of short requests backs off like a long one. */
 static unsigned client_backoff_ms(struct client_run *r)
@@ -631,7 +643,8 @@ static int client_pause(struct client_run *r, int code)
 	err = tally_wait_fd(&wait, -1, 0, pause);
 	if (err == TALLY_EINTR)
 		return tally_fail(&r->a->error, err, "interrupted");
-	if (err || client_is_too_late(r, code))
+	if (err || client_is_too_late(r, code) ||
+	    client_was_refused_enough(r, code))
 		return r->maybe_done ? client_unknown(r) : code;
 	return 0;
 }
@@ -761,6 +774,17 @@ static int client_resume(struct client_run *r, struct tally_attempts *earlier)
 	return err;
 }
 
+/* A proxy or a paused node may still deliver a write that has failed. Counting
+ * it makes the session's next lock or unlock request cancel it. Other clients
+ * need not count, because their fence names a single grant. */
+static void client_count_abandoned(const struct client_run *r, int err)
+{
+	if (!err || !r->t->is_mount || !r->call->fence)
+		return;
+	if (r->maybe_done || err == TALLY_EUNKNOWN || err == TALLY_EINTR)
+		r->t->abandoned++;
+}
+
 /* Only a daemon of another release can misunderstand a correct program. */
 static void client_explain_malformed(
     const struct tally_request *call, struct tally_response *a, int err)
@@ -816,6 +840,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	if (!err)
 		err = call->attempts ? client_resume(&r, call->attempts)
 				     : client_loop(&r);
+	client_count_abandoned(&r, err);
 	if (call->has_user_syntax)
 		a->is_malformed = false;
 	if (a->is_malformed)

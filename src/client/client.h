@@ -48,7 +48,7 @@ struct tally_opts {
 	unsigned connect_ms;  /* fail after this long without reaching any
 				 server; 0 = at the deadline */
 	bool outlasts_distrust; /* treat refused certificates as an outage */
-	bool is_mount;          /* send X-Tally-Key-Holder */
+	bool is_mount;          /* send X-Tally-Key-Holder and -Abandoned */
 	bool linearizable;      /* false = local reads with read-your-writes */
 	bool cache; /* value functions use the cache, whose entries expire and
 		       may be evicted */
@@ -136,6 +136,8 @@ struct tally_request {
 	bool has_user_syntax;
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
+	unsigned refused_ms;  /* how long to retry after 503; 0 = until the
+				 deadline */
 	/* Optional, for a stream: replaces deadline_ms as the silence that is
 	 * tolerated. It is read after each call of on_part. */
 	const unsigned *quiet_ms;

@@ -360,6 +360,7 @@ struct tally {
 	unsigned health_ms;  /* CLIENT_HEALTH_MS except in tests */
 	bool outlasts_distrust;
 	bool is_mount;
+	_Atomic uint64_t abandoned; /* a mount's X-Tally-Abandoned */
 	bool linearizable;
 	bool cache;
 	int failure; /* see tally_open_failing; otherwise 0 */

@@ -344,7 +344,7 @@ static bool fsm_ttl_is_too_short(const struct fsm_ctx *c, const struct cmd *op)
 static bool fsm_is_transient(const struct cmd *op, int refusal)
 {
 	return refusal == TALLY_EBUSY || refusal == TALLY_ECLOCK ||
-	       refusal == TALLY_EAUTH ||
+	       refusal == TALLY_EAUTH || refusal == TALLY_EAGAIN ||
 	       (refusal == TALLY_ESTALE && op->type == CMD_RESTORE_COMMIT);
 }
 

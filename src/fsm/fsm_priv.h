@@ -389,7 +389,8 @@ int fsm_session_new(
     struct fsm_ctx *c, const struct cmd_session *s, uint64_t *out_id);
 int fsm_session_adjust(
     struct fsm_ctx *c, uint64_t id, int64_t held, uint64_t grants);
-int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);
+/* Record the successful lock or unlock command op in its session. */
+int fsm_session_count_change(struct fsm_ctx *c, const struct cmd *op);
 /* Set lock_session.is_revoked, and store the lease in ms as r->number. */
 int fsm_session_revoke(struct fsm_ctx *c, uint64_t id, struct cmd_result *r);
 int fsm_lock_count(

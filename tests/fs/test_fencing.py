@@ -248,7 +248,7 @@ def test_waiting_write_fails_only_while_a_lost_lock_covers_it(sandbox, node, cau
         put(f"{mount}/keys/{name}", b"old ")
     hold.touch()
     with holding_lock(mount) as lock:
-        if cause == "doubt":  # the unlock then closes the session
+        if cause == "doubt":  # the unlock cancels both writes, but only one was given up
             fails(errno.ETIMEDOUT, append, "abandoned")
             put(f"{mount}/keys/other", b"this ends the apparent outage")
             hold.write_text("")
@@ -264,6 +264,32 @@ def test_waiting_write_fails_only_while_a_lost_lock_covers_it(sandbox, node, cau
         join(writer)
     assert mount.stored("keys", "awaited") == (b"old delayed" if unlocks else b"old ")
     assert mount.stored("keys", "abandoned") == b"old "
+
+
+@pytest.mark.parametrize("take", [fcntl.flock, fcntl.lockf])
+@pytest.mark.parametrize("ending", ["unlock", "close", "share"])
+def test_a_write_in_doubt_cannot_reach_the_next_holder(sandbox, node, take, ending):
+    """A proxy delivers it late, while another lock keeps the mount's session open."""
+    def proposals():
+        return sum(node.metric(f'tally_txn_total{{result="{r}"}}') for r in ("committed", "aborted"))
+
+    mount, hold = start_holding_back(sandbox, node, "delayed", "lease=300", "timeout=1")
+    put(data := f"{mount}/keys/data", b"old")
+    with holding_lock(mount):
+        lock = os.open(f"{mount}/keys/guard", os.O_RDWR | os.O_CREAT)
+        take(lock, fcntl.LOCK_EX)
+        hold.touch()
+        fails(errno.ETIMEDOUT, put, data, b"delayed", APPEND)
+        if ending == "close":
+            os.close(lock)
+        else:
+            take(lock, fcntl.LOCK_UN if ending == "unlock" else fcntl.LOCK_SH)
+        node.tally("lock", "--shared", "guard", "true")
+        before = proposals()
+        hold.unlink()
+        wait_for(lambda: proposals() > before, "the delivery")
+        assert mount.stored("keys", "data") == b"old"
+        put(data, b"the session still works")
 
 
 def test_slow_requests_do_not_prevent_renewals(sandbox, node):

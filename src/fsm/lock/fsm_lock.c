@@ -533,7 +533,8 @@ static bool fence_may_be_of_any_tenant(struct fsm_ctx *c)
 	return c->space == TALLY_SPACE_AUTH;
 }
 
-static int fence_check_session(struct fsm_ctx *c, uint64_t session)
+static int fence_check_session(
+    struct fsm_ctx *c, uint64_t session, uint64_t abandoned)
 {
 	struct lock_session s;
 	const int err = query_session(c->txn, session, &s);
@@ -542,16 +543,20 @@ static int fence_check_session(struct fsm_ctx *c, uint64_t session)
 		return err;
 	if (s.tenant != c->tenant.id && !fence_may_be_of_any_tenant(c))
 		return TALLY_ESESSION;
-	return s.is_revoked ? TALLY_ESESSION : 0;
+	if (s.is_revoked)
+		return TALLY_ESESSION;
+	/* A client that still waits for the write sends it again. */
+	return abandoned < s.abandoned ? TALLY_EAGAIN : 0;
 }
 
 int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
 {
-	int err = fence->job ? fence_check_session(c, fence->job) : 0;
+	int err =
+	    fence->job ? fence_check_session(c, fence->job, UINT64_MAX) : 0;
 
 	if (err || !fence->session)
 		return err;
-	err = fence_check_session(c, fence->session);
+	err = fence_check_session(c, fence->session, fence->abandoned);
 	if (!err && fence->ino)
 		err = lock_check_grant(c, fence);
 	return err;
@@ -976,9 +981,8 @@ int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	int err = lock_acquire(c, op, r);
 
-	return err || !op->lock.session.id
-		   ? err
-		   : fsm_session_count_change(c, op->lock.session.id);
+	return err || !op->lock.session.id ? err
+					   : fsm_session_count_change(c, op);
 }
 
 int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -986,7 +990,7 @@ int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	int err = lock_release(c, op);
 
 	(void)r;
-	return err ? err : fsm_session_count_change(c, op->lock.session.id);
+	return err ? err : fsm_session_count_change(c, op);
 }
 
 /* Check that op's session holds a lock on the name, or else on its file. */

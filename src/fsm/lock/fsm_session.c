@@ -7,6 +7,7 @@
 #include "fsm/fsm_priv.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 int fsm_record_put(struct fsm_ctx *c, enum store_db db, struct tally_bytes key,
     struct tally_bytes value)
@@ -91,14 +92,15 @@ int fsm_session_adjust(
 	return err ? err : session_write(c, &s.s);
 }
 
-int fsm_session_count_change(struct fsm_ctx *c, uint64_t id)
+int fsm_session_count_change(struct fsm_ctx *c, const struct cmd *op)
 {
 	struct fsm_session s;
-	int err = session_read(c, id, &s);
+	int err = session_read(c, op->lock.session.id, &s);
 
 	if (err)
 		return err;
 	s.s.changes++;
+	s.s.abandoned = MAX(s.s.abandoned, op->fence.abandoned);
 	return session_write(c, &s.s);
 }
 

@@ -41,6 +41,10 @@ struct lock_session {
 	uint64_t renewals;
 	uint64_t grants;  /* number of waits granted so far */
 	uint64_t changes; /* number of successful lock and unlock commands */
+	/* The highest cmd_fence.abandoned of those commands. A write with a
+	 * lower one may be one that was given up on, and must not reach a later
+	 * holder. */
+	uint64_t abandoned;
 	struct tally_bytes name; /* a label for display */
 	/* It can neither be renewed nor pass a fence. Its locks block others
 	 * until it is closed or expires, so the holder has time to stop. */

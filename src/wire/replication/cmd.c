@@ -71,7 +71,7 @@ static const struct field cmd_shared[] = {
 	SHARED(mode, CMD_T_ATTRS), SHARED(ttl_ms, CMD_T_ATTRS),
 	SHARED(default_ttl_ms, CMD_T_ATTRS), SHARED(max_size, CMD_T_ATTRS),
 	SHARED(value, CMD_T_CONTENTS), SHARED(new_ino, CMD_T_CONTENTS),
-	F(fence.job),
+	F(fence.job), F(fence.abandoned),
 };
 
 #define TARGET F16(to.key), F(to.at), F(to.parent)

@@ -140,6 +140,9 @@ struct cmd_fence {
 	uint64_t ino;     /* the locked file; 0 = check the session only */
 	uint64_t number;  /* fencing number of the grant; 0 = any grant */
 	uint64_t job;     /* a further session that must be alive; 0 = none */
+	/* How many fenced writes the client had given up on when it sent the
+	 * command; see lock_session.abandoned. */
+	uint64_t abandoned;
 };
 
 /* A command. After decoding, its byte strings point into the encoded input.

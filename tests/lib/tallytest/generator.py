@@ -327,6 +327,7 @@ class Generator:
             "revisions": lambda: self.numbers("-", "revision", "revision"),
             "X-Tally-Fence": lambda: self.numbers(":", "session", "ino", "fence"),
             "X-Tally-Job-Fence": lambda: str(self.number("session")),
+            "X-Tally-Abandoned": lambda: self.random.choice("012"),
             "If-Match": lambda: str(self.number("revision")),
             "If-None-Match": lambda: self.random.choice(("*", str(self.number("revision")))),
             "Idempotency-Key": lambda: self.random.choice("ijk"),

@@ -235,6 +235,25 @@ START_TEST(fenced_write_needs_both_sessions)
 }
 END_TEST
 
+START_TEST(a_lock_request_cancels_abandoned_writes)
+{
+	const struct cmd_fence before = {.session = session()};
+	struct cmd_fence after = before;
+	struct cmd op = tfsm_op(CMD_LOCK, "");
+
+	after.abandoned = op.fence.abandoned = 1;
+	op.lock.session.id = before.session;
+	op.ino = ino;
+	/* Any client can name the session in a write. */
+	ck_assert_int_eq(fenced_set(after, "a"), 0);
+	ck_assert_int_eq(fenced_set(before, "b"), 0);
+	ck_assert_int_eq(run_lock(&op), 0);
+	ck_assert_int_eq(fenced_set(before, "b"), 0); /* its saved result */
+	ck_assert_int_eq(fenced_set(before, "c"), TALLY_EAGAIN);
+	ck_assert_int_eq(fenced_set(after, "c"), 0);
+}
+END_TEST
+
 START_TEST(fenced_write_needs_its_lock)
 {
 	uint64_t a = session(), b = session();
@@ -1123,6 +1142,7 @@ int main(void)
 	    exclusive_lock_has_one_holder,
 	    shared_lock_has_many_holders,
 	    fenced_write_needs_both_sessions,
+	    a_lock_request_cancels_abandoned_writes,
 	    fenced_write_needs_its_lock,
 	    a_fencing_number_is_greater_than_all_before,
 	    a_fencing_number_is_not_used_twice,

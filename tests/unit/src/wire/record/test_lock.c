@@ -31,6 +31,7 @@ START_TEST(a_session_is_as_documented)
 	    .renewals = 0x5152535455565758,
 	    .grants = 0x6162636465666768,
 	    .changes = 0x7172737475767778,
+	    .abandoned = 0x8182838485868788,
 	    .name = tally_bytes_str("host /mnt")};
 	uint8_t key[LOCK_SESSION_KEY_LEN];
 	struct tally_bytes k = lock_session_key(key, s.id);
@@ -47,6 +48,7 @@ START_TEST(a_session_is_as_documented)
 	ck_assert_uint_eq(d.renewals, s.renewals);
 	ck_assert_uint_eq(d.grants, s.grants);
 	ck_assert_uint_eq(d.changes, s.changes);
+	ck_assert_uint_eq(d.abandoned, s.abandoned);
 	ck_assert(tally_bytes_eq(d.name, s.name));
 	for (size_t n = 0; n < b.len; n++)
 		ck_assert_int_eq(

@@ -241,7 +241,7 @@ static struct cmd full(enum cmd_type type)
 	c.caller = (struct cmd_caller){CMD_CALLER_ALL, 1, 2,
 	    tally_bytes("\1\0\0", 4), S("a/"), S("key id"), S("alias id"), 3,
 	    S("confined"), 4, S("name"), S("node")};
-	c.fence = (struct cmd_fence){5, 6, 7, 8};
+	c.fence = (struct cmd_fence){5, 6, 7, 8, 9};
 	if (cmd_has(type, CMD_T_PATH)) {
 		c.flags = CMD_F_ALL;
 		c.at = 0x1112131415161718;
