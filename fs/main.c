@@ -34,6 +34,7 @@
 #include "fs/core/removals.h"
 #include "fs/core/trimmer.h"
 #include "fs/core/writeback.h"
+#include "fs/lock/job.h"
 #include "fs/lock/lock.h"
 #include "fs/nosymfollow.h"
 #include "fs/options.h"
@@ -88,7 +89,8 @@ static int fs_init(
 	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
 	    .invalidate = ops_invalidate,
 	    .prune = ops_prune,
-	    .record_error = ctl_record_error};
+	    .record_error = ctl_record_error,
+	    .fail_job = jobs_fail};
 	err = connect_remote(opts, &fs->remote, msg);
 	if (err)
 		return err;

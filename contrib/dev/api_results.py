@@ -75,7 +75,7 @@ SHAPES = {
     "ENTITY": """{API_KEY..., key_uuid: string, root_api_key: string, data_scope_uuid: string,
         aliases: [string], usage: USAGE}""",
     "USAGE": "{usage: {LIMIT: integer}, max_limits: {LIMIT: integer}, idempotency_s?: integer, "
-             "max_chunk_bytes?: integer, blobs_error?: string}",
+             "max_chunk_bytes?: integer}",
     "SAMPLE": "number or {count: integer, sum: number, p50: number, p90: number, p99: number}",
     "ALARM": "{kind, node_id, name, message, action}",
     "MEMBER": """{id, name, address, version: string, role: voter|standby|spare,

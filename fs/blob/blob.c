@@ -25,7 +25,12 @@
 #include "fs/kv/entry.h"
 #include "fs/supervisor/supervisor.h"
 
-enum { RECENT_MS = 1000 }; /* see check_store() */
+enum {
+	RECENT_MS = 1000, /* see prepare_edits() */
+	/* The kernel splits a longer write into pieces of at least this size.
+	 */
+	SHORT_WRITE_LIMIT = FS_IO_BLOCK - FS_BLOCK,
+};
 
 struct blob *blob_of(struct inode *n)
 {
@@ -296,6 +301,7 @@ static void report_removal(struct fs *fs, struct caller *c, struct inode *n)
 	}
 	inode_unlock(n);
 	writeback_report(fs, c, n, fail_removed(c));
+	writeback_fail_job(fs, n, TALLY_EIO);
 }
 
 /* A removal through this mount loses nothing that its processes could miss. */
@@ -421,21 +427,21 @@ static int query_space(struct transfer *t, struct caller *c)
 {
 	struct space_query *q = list_of(t, struct space_query, transfer);
 	int err = remote_blob_space(t->remote, c, &q->space);
-	bool is_unlimited =
-	    q->space.left == UINT64_MAX && !q->space.is_unavailable;
+	const bool is_unlimited = q->space.left == UINT64_MAX;
 
 	if (!err)
 		q->fs->unlimited_ms = is_unlimited ? tally_clock_mono_ms() : 0;
 	return err;
 }
 
-/* Return the failures that can be foreseen, because shells ignore those of
- * close(2): no quorum, no bucket, or no space in the quota.
+/* Load the newest version for a series of edits, and find out how much of them
+ * the quota lets the mount buffer. bash writes each line of an argument
+ * separately, so the first write of its echo can fit while the rest does not.
  *
  * Programs that copy trees create files with O_EXCL, and do check close(2). For
  * them, the creation has shown a quorum, the feed shows a removal, and a recent
  * answer that there is no quota suffices. */
-static int check_store(struct fs *fs, struct caller *c, struct inode *n)
+static int prepare_edits(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	struct space_query q = {
@@ -459,14 +465,13 @@ static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 		transfer_stop(&q.transfer);
 	}
 	b->created_ms = 0;
-	b->is_unavailable = is_known && q.space.is_unavailable;
 	b->chunk_max = is_known ? q.space.chunk_max : BLOB_CHUNK;
 	b->size_max = is_known && q.space.left < BLOB_SIZE_MAX
 			  ? chunk_list_of(b->base).size + q.space.left
 			  : UINT64_MAX;
 	if (err == TALLY_ESTALE && !n->is_obsolete && n->opens)
 		err = 0;
-	b->is_checked = !err && !b->is_unavailable;
+	b->is_checked = !err;
 	return err;
 }
 
@@ -479,7 +484,7 @@ static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 		: 0;
 
 	if (!err && (!b->is_checked || !remote_is_writable(fs->remote)))
-		err = check_store(fs, c, n);
+		err = prepare_edits(fs, c, n);
 	if (!err)
 		err = entry_drop_setid(fs, c, n);
 	if (!err)
@@ -524,10 +529,7 @@ static int write_pending(
 		    remote_max_blob(fs->remote));
 	if (b->is_dirty && ((end > old_size && end > b->size_max) ||
 			       exceeds_chunk_max(b, offset, end)))
-		err = check_store(fs, c, n); /* there may be space by now */
-	if (!err && b->is_unavailable)
-		err = tally_fail(&c->msg, TALLY_ENOQUORUM,
-		    "the object storage for blobs (blobs.s3) is unavailable; see `tally status`");
+		err = prepare_edits(fs, c, n); /* there may be space by now */
 	if (!err && end > old_size && end > b->size_max)
 		err = tally_fail(&c->msg, TALLY_EQUOTA,
 		    "the tenant's quota limits this blob to %" PRIu64
@@ -544,7 +546,6 @@ static int write_pending(
 	if (w->done || (!err && end > old_size))
 		edits_write(&b->edits, offset, w->done, w->appends);
 	b->edits.is_mapped |= w->is_mapping;
-	b->is_owed |= w->done && !n->is_removed;
 	if (w->done || pending_size(b->pending) != old_size)
 		blob_set_dirty(n, true);
 	return w->done && !w->is_mapping ? 0 : err;
@@ -580,20 +581,77 @@ static void blob_refuse(struct fs *fs, struct handle *h, int err)
 		writeback_discard(fs, n, err);
 }
 
+/* Return true if w is to be stored before it returns (blob.h). */
+static bool is_write_through(const struct handle *h, const struct file_write *w)
+{
+	const struct blob_file *f = h->data;
+
+	if (h->flags & (O_SYNC | O_DSYNC))
+		return true;
+	/* A long write is followed by more, and a mapping has no caller. */
+	if (w->bytes.len >= SHORT_WRITE_LIMIT || w->is_mapping)
+		return false;
+	if (tally_clock_mono_ms() < f->busy_until_ms)
+		return false;
+	/* With `set -C` or `<>`, a redirection has neither flag. */
+	return w->appends || h->flags & O_TRUNC || f->was_closed;
+}
+
+/* Store a write that is the only change in the buffer. Its failure is a mere
+ * refusal, which need not be reported to any other call. */
+static int store_alone(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	const int err = blob_commit(fs, c, n);
+
+	if (!err || err == TALLY_EINTR)
+		return err;
+	h->record->last_append = 0;
+	drop_changes(fs, n);
+	writeback_remove(fs, n);
+	(void)kernel_attr_recall(fs, n);
+	blob_refuse(fs, h, err);
+	return err;
+}
+
+/* Store the write that has just been buffered, if it must not wait. */
+static int finish_write(struct fs *fs, struct caller *c, struct handle *h,
+    const struct file_write *w, bool is_alone)
+{
+	struct blob_file *f = h->data;
+	int err = 0;
+
+	if (w->appends)
+		h->record->last_append = c->request;
+	if (is_write_through(h, w)) {
+		c->is_short_write = true;
+		err = is_alone ? store_alone(fs, c, h) : settle(fs, c, h);
+	} else if (w->done && !h->inode->is_removed) {
+		blob_of(h->inode)->is_owed = true;
+	}
+	if (!err && w->bytes.len < SHORT_WRITE_LIMIT)
+		f->busy_until_ms = tally_clock_mono_ms() + WRITEBACK_IDLE_MS;
+	return err;
+}
+
 static int blob_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
 	uint64_t size;
-	bool may_grow;
+	bool may_grow, is_alone;
 	int err;
 
+	/* An earlier worker has stored it, and ended before it could reply. */
+	if (w->appends && c->request && c->request == h->record->last_append)
+		return 0;
 	siblings_commit(fs, c, n);
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
 	err = begin_change(fs, c, n);
+	is_alone = !b->is_dirty;
 	/* A log that continues after another's O_TRUNC keeps its followers. */
 	if (!err && w->appends && !h->truncation && has_only_truncation(b))
 		b->is_replacement = false;
@@ -609,8 +667,8 @@ static int blob_write(
 		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
 	else if (err != TALLY_EINTR)
 		blob_refuse(fs, h, err);
-	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
-		err = settle(fs, c, h);
+	if (!err)
+		err = finish_write(fs, c, h, w, is_alone);
 	inode_end_io(n);
 	if (may_grow)
 		pages_end_write(n, &b->pages, size);
@@ -796,11 +854,14 @@ static int blob_flush(
 {
 	const int first =
 	    writeback_sync_siblings(fs, c, h->inode, flush_sibling);
+	struct blob_file *f = h->data;
 	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 
 	(void)owner;
 	if (err)
 		return err;
+	f->was_closed = true;
+	f->busy_until_ms = 0;
 	err = commit_on_close(fs, c, h, false);
 	inode_end_io(h->inode);
 	return err ? err : first;

@@ -10,6 +10,11 @@
  * commit, the pending upload is retained, and writes fail until a commit
  * succeeds.
  *
+ * Shells ignore the result of close(2), so a descriptor that may be a
+ * redirection also commits within its first short write. For `echo`, that only
+ * moves the commit from the close. Further writes are buffered, until the next
+ * close or a pause in which the timer would have committed them.
+ *
  * Read-only handles use the kernel's page cache, which it drops when the size
  * or mtime changes. They share the committed version too, until another client
  * replaces the blob (core/inode.h); without a writer, each then keeps the old

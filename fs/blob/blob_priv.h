@@ -39,14 +39,14 @@ struct blob {
 	struct edits edits;
 	uint64_t opened_generation; /* at the last load_named() */
 	tally_msec created_ms;      /* with O_EXCL; 0 after the first check */
-	bool is_checked;     /* a quorum was seen since the last commit ... */
-	uint64_t size_max;   /* ... and the quota allowed this size */
-	uint64_t chunk_max;  /* ... and a new chunk of this size */
-	bool is_unavailable; /* ... but the bucket was unreachable */
+	bool is_checked;    /* a quorum was seen since the last commit ... */
+	uint64_t size_max;  /* ... and the quota allowed this size */
+	uint64_t chunk_max; /* ... and a new chunk of this size */
 	bool has_failed;
-	bool is_owed;     /* the edits were made before any removal was known */
-	bool is_in_doubt; /* an attempt to commit them may have succeeded */
-	bool is_replacement;           /* the edits began with O_TRUNC */
+	bool is_owed; /* the edits were acknowledged before a removal was known
+		       */
+	bool is_in_doubt;    /* an attempt to commit them may have succeeded */
+	bool is_replacement; /* the edits began with O_TRUNC */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 	tally_msec sent_ms;            /* its first attempt */
 };
@@ -56,7 +56,12 @@ struct blob_file {
 	struct reader *reader;
 	struct chunk_keepalive_entry retained;
 	uint64_t generation; /* when it was opened */
-	bool has_lost; /* writes, to a removal; protected by the I/O lock */
+
+	/* Protected by the I/O lock. */
+	bool has_lost;   /* writes, to a removal */
+	bool was_closed; /* one of its descriptors, as by a shell after dup2(2)
+			  */
+	tally_msec busy_until_ms; /* short writes are buffered until then */
 };
 
 /* Return true if no replacement from elsewhere lies between b's base and this

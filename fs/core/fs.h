@@ -80,6 +80,10 @@ struct fs {
 	/* Record a failure in the caller's ctl/last_error. name may be NULL. */
 	void (*record_error)(struct fs *fs, const struct caller *c,
 	    const char *what, const char *name, int err);
+	/* Record that a change was discarded which was made under this job of
+	 * `tally lock` (struct caller_fence). job may be 0. */
+	void (*fail_job)(
+	    struct fs *fs, uint64_t job, uint32_t job_uid, int err);
 };
 
 static inline void fs_set_time(struct timespec *t, tally_nsec ns)

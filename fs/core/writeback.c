@@ -158,8 +158,14 @@ void writeback_remove(struct fs *fs, struct inode *n)
 	inode_put(fs->inodes, n);
 }
 
+void writeback_fail_job(struct fs *fs, const struct inode *n, int err)
+{
+	fs->fail_job(fs, n->deferred.job, n->deferred.job_uid, err);
+}
+
 void writeback_discard(struct fs *fs, struct inode *n, int err)
 {
+	writeback_fail_job(fs, n, err);
 	inode_lock(n);
 	handle_each(h, n)
 	{

@@ -45,7 +45,10 @@ int writeback_commit(
 /* Like writeback_commit(), but discard the changes if they cannot be stored. */
 int writeback_settle(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
-/* Drop n's deferred changes, and have its writable handles report err. */
+/* Have the job that made n's deferred changes, if any, report their loss. */
+void writeback_fail_job(struct fs *fs, const struct inode *n, int err);
+/* Drop n's deferred changes, and have its writable handles and that job report
+ * err. */
 void writeback_discard(struct fs *fs, struct inode *n, int err);
 /* Call with the I/O lock before repeating a commit of unknown outcome that was
  * first sent at sent_ms. If it could be applied twice, discard the changes and

@@ -35,11 +35,23 @@ static int begin_job(struct ops_call *o, struct tally_buf *out)
 
 static int end_job(struct ops_call *o, struct tally_buf *out)
 {
-	/* A caller that cannot be seen was warned at the beginning. */
-	if (!jobs_end(o->fs->locks, &o->c) && caller_group(o).is_visible)
-		tally_buf_str(out, TALLY_MOUNT_JOB_UNFENCED);
+	bool is_known;
+	int err, loss;
+
 	channel_pass_turn();
-	return out->err ? out->err : writeback_sync_job(o->fs, &o->c);
+	err = writeback_sync_job(o->fs, &o->c);
+	if (err == TALLY_EINTR)
+		return err;
+	is_known = jobs_end(o->fs->locks, &o->c, &loss);
+	/* As an error, EACCES would mean that the job could not use the mount.
+	 */
+	if (loss || err)
+		tally_buf_printf(out, TALLY_MOUNT_JOB_LOST "%d",
+		    tally_err_errno(loss ? loss : err));
+	/* A caller that cannot be seen was warned at the beginning. */
+	else if (!is_known && caller_group(o).is_visible)
+		tally_buf_str(out, TALLY_MOUNT_JOB_UNFENCED);
+	return out->err;
 }
 
 /* Return the rest of name after prefix, or NULL. */

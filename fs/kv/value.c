@@ -546,8 +546,10 @@ static void report_late_truncation(
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		if (h->truncation == TRUNC_PENDING)
-			h->sync_error = err;
+		if (h->truncation != TRUNC_PENDING)
+			continue;
+		h->sync_error = err;
+		fs->fail_job(fs, h->job, h->job_uid, err);
 	}
 	inode_unlock(n);
 	writeback_report(fs, &opener, n, err);
@@ -694,6 +696,8 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 		else
 			continue;
 		h->record->unstored = h->truncation == TRUNC_REFUSED;
+		if (h->truncation == TRUNC_REFUSED)
+			fs->fail_job(fs, h->job, h->job_uid, err);
 	}
 	is_abandoned = n->is_pending && !handle_has_truncation(n);
 	inode_unlock(n);

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "fs/core/fs.h"
 #include "fs/lock/lock_priv.h"
 
 struct job {
@@ -20,6 +21,7 @@ struct job {
 	uint64_t rollbacks;     /* remote_rollbacks() at the beginning */
 	struct job_group group; /* its id is 0 once it is empty */
 	uint32_t uid;
+	int loss; /* why the first of its changes was discarded, or 0 */
 };
 
 struct job_group jobs_group_of(pid_t thread)
@@ -112,16 +114,35 @@ int jobs_begin(struct locks *l, struct caller *c, struct job_group group)
 	return err;
 }
 
-bool jobs_end(struct locks *l, const struct caller *c)
+void jobs_fail(struct fs *fs, uint64_t session, uint32_t uid, int err)
+{
+	struct locks *l = fs->locks;
+
+	if (!session)
+		return;
+	(void)pthread_mutex_lock(&l->mutex);
+	list_each(p, &l->jobs)
+	{
+		struct job *j = job_of(p);
+
+		if (j->session == session && j->uid == uid && !j->loss)
+			j->loss = err;
+	}
+	(void)pthread_mutex_unlock(&l->mutex);
+}
+
+bool jobs_end(struct locks *l, const struct caller *c, int *out_loss)
 {
 	bool is_known = false;
 
+	*out_loss = 0;
 	(void)pthread_mutex_lock(&l->mutex);
 	list_each_safe(p, next, &l->jobs)
 	{
 		struct job *j = job_of(p);
 
 		if (j->session == c->fence.job && j->uid == c->uid) {
+			*out_loss = j->loss;
 			job_free(j);
 			is_known = true;
 		}

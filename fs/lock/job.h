@@ -20,6 +20,8 @@
 
 #include "fs/lock/lock.h"
 
+struct fs;
+
 enum { JOBS_PER_USER_MAX = 1024 };
 
 /* A process group. A number is 0 if it is outside the mount's PID namespace. */
@@ -36,8 +38,11 @@ struct job_group jobs_group_of(pid_t thread);
  * has JOBS_PER_USER_MAX running jobs. */
 int jobs_begin(
     struct locks *l, struct caller *c, struct job_group group) TALLY_MUST_CHECK;
-/* Forget the job c->fence.job of c's user. Returns false if there is none. */
-bool jobs_end(struct locks *l, const struct caller *c);
+/* For fs.fail_job. */
+void jobs_fail(struct fs *fs, uint64_t session, uint32_t uid, int err);
+/* Forget the job c->fence.job of c's user. Returns false if there is none.
+ * *out_loss is the first error that jobs_fail() has recorded for it, or 0. */
+bool jobs_end(struct locks *l, const struct caller *c, int *out_loss);
 
 /* Set c->fence.job if c, a member of group, belongs to a job. */
 void jobs_fence(struct locks *l, struct caller *c, struct job_group group);

@@ -453,6 +453,7 @@ static int run_once(struct remote *r, struct caller *c,
 	else if (!user)
 		rq.headers = remote_format_reader(c, reader);
 	rq.deadline_ms = choose_deadline(&attempt, rq.deadline_ms);
+	rq.refused_ms = c->is_short_write ? r->away_ms : 0;
 	rq.interrupted = on_is_interrupted;
 	rq.arg = &attempt;
 	channel_pass_turn();

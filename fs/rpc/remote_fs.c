@@ -593,7 +593,6 @@ int remote_blob_space(
 	out->chunk_max = cJSON_HasObjectItem(json, "max_chunk_bytes")
 			     ? json_get_u64(json, "max_chunk_bytes")
 			     : BLOB_CHUNK;
-	out->is_unavailable = cJSON_HasObjectItem(json, "blobs_error");
 	cJSON_Delete(json);
 	return err;
 }

@@ -220,10 +220,9 @@ int remote_check_writer(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
 struct remote_blob_space {
 	uint64_t
 	    left; /* bytes in the tenant's quota; UINT64_MAX if it has none */
-	uint64_t chunk_max;  /* bytes of the largest new chunk that it admits */
-	bool is_unavailable; /* the node cannot reach blobs.s3 */
+	uint64_t chunk_max; /* bytes of the largest new chunk that it admits */
 };
-/* Find out whether an upload could succeed now. */
+/* Find out how much the quota admits now. */
 int remote_blob_space(struct remote *r, struct caller *c,
     struct remote_blob_space *out) TALLY_MUST_CHECK;
 

@@ -66,6 +66,8 @@ struct supervisor_handle {
 	 * file. It is the revision that a value, blob or watch is read at (0 =
 	 * none), or the position in a log or topic that is at offset 0. */
 	uint64_t resume_point;
+	uint64_t
+	    last_append; /* the FUSE request that last appended to a blob */
 	int32_t flags;
 	uint32_t view; /* of the inode */
 	uint32_t uid;  /* the opener's */

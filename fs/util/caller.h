@@ -66,11 +66,12 @@ struct caller {
 	void *arg;
 	/* The connection whose outages it waits out (rpc/remote.h), or NULL. */
 	struct remote *waits_for;
-	int64_t began_ms; /* monotonic; set with waits_for */
-	bool is_job;      /* runs on a background thread */
-	bool no_wait;     /* do not wait for an unreachable daemon */
-	bool by_number;   /* do not verify the path; see fuse/ops_path.c */
-	bool by_path;     /* the kernel would repeat the call after ESTALE */
+	int64_t began_ms;    /* monotonic; set with waits_for */
+	bool is_job;         /* runs on a background thread */
+	bool no_wait;        /* do not wait for an unreachable daemon */
+	bool is_short_write; /* outlasts refusals no longer than in keys/ */
+	bool by_number;      /* do not verify the path; see fuse/ops_path.c */
+	bool by_path;        /* the kernel would repeat the call after ESTALE */
 	uint64_t corrections; /* inode_corrections() at the start */
 	bool has_attr;        /* the inode's attributes were just received */
 	bool fills_pages;     /* a read for the kernel's page cache */

@@ -401,6 +401,8 @@ static int end_line(
 	(void)pthread_mutex_lock(&f->lock);
 	if (line_began(&f->line) && (!owner || *owner == f->writer)) {
 		err = publish_lines(fs, c, h, tally_bytes_str("\n"));
+		if (err)
+			fs->fail_job(fs, h->line_job, c->fence.job_uid, err);
 		h->record->unstored = false;
 		h->line_session = 0;
 		h->line_job = 0;

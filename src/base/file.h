@@ -58,10 +58,13 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 /* These are followed by the SESSION.TENANT of a lock. The first fences the
  * reader's process group. The second ends that, and stores what the group has
  * left in buffers. The value is empty, or TALLY_MOUNT_JOB_UNFENCED if the mount
- * cannot see the group, or has forgotten it, respectively. */
+ * cannot see the group, or has forgotten it, respectively. The second is
+ * TALLY_MOUNT_JOB_LOST and an errno value if a change of the group was
+ * discarded. */
 #define TALLY_MOUNT_JOB_BEGIN "system.tally.begin."
 #define TALLY_MOUNT_JOB_END "system.tally.end."
 #define TALLY_MOUNT_JOB_UNFENCED "unfenced"
+#define TALLY_MOUNT_JOB_LOST "lost:"
 
 #define TALLY_FILE_LINK_REFUSAL                                                \
 	"%s is a symbolic link that another user could have put there; "       \

@@ -99,10 +99,12 @@ def test_bytes_of_a_small_write(sandbox, cluster, hosts, size, command):
 def test_bytes_of_conflicting_appends(cluster, hosts, size):
     data, here, there = create(cluster, hosts, size)
     with within_budget(cluster), opened(here, APPEND) as fd:
+        os.write(fd, b"0")
+        wait_for_replicas(cluster, data + b"0")
         os.write(fd, b"second\n")
         put(there, b"first\n", APPEND)
-        wait_for_replicas(cluster, data + b"first\n")
-    assert_same(get(there), data + b"first\nsecond\n")
+        wait_for_replicas(cluster, data + b"0first\n")
+    assert_same(get(there), data + b"0first\nsecond\n")
 
 
 @pytest.mark.parametrize("spoil", SPOILS.values(), ids=SPOILS)
@@ -129,8 +131,10 @@ def test_a_shell_learns_that_no_replica_is_intact(cluster, hosts, spoil):
 def test_append_when_no_node_has_the_replaced_base(cluster, hosts):
     data, here, there = create(cluster, hosts, 1000)
     with opened(here, APPEND) as fd:
+        os.write(fd, b"0")  # this is not buffered
+        wait_for_replicas(cluster, data := data + b"0")
         os.write(fd, b"line\n")
-        put(there, other := os.urandom(1000), os.O_WRONLY)
+        put(there, other := os.urandom(len(data)), os.O_WRONLY)
         for node in cluster:
             last_chunk(node, data).unlink()
     assert_same(get(there), other + b"line\n")
@@ -168,8 +172,9 @@ def test_a_stalled_voter_does_not_cost_a_chunk_per_append(cluster, hosts):
 def test_append_across_a_failover(cluster, hosts):
     """The next node has not granted the base, which the blob no longer has."""
     data, here, there = create(cluster, hosts, 1000)
-    cluster[1].api.expect(200, "POST", f"blob/set?key=app/{here.name}", data + b"0")
     with opened(here, APPEND) as fd:
+        os.write(fd, b"+")  # this is not buffered
+        cluster[1].api.expect(200, "POST", f"blob/set?key=app/{here.name}", data + b"0")
         os.write(fd, b"line\n")
         cluster[1].api.expect(200, "POST", f"blob/set?key=app/{here.name}", data + b"1")
         cluster[2].kill()

@@ -5,15 +5,16 @@ import errno
 import fcntl
 import glob
 import itertools
+import mmap
 import os
 import socket
 
 import pytest
 
 from tallytest import wait_for
-from tallytest.files import (APPEND, CREATE, NOBODY, cat, exchange, fails, fork, is_running, join,
-                             opened, outcome, put)
-from tallytest.mount import Mount
+from tallytest.files import (APPEND, CREATE, EXCLUSIVE, NOBODY, cat, exchange, fails, fork,
+                             is_running, join, open_busy, opened, outcome, put)
+from tallytest.mount import Mount, start_proxy
 
 
 @pytest.fixture(autouse=True)
@@ -22,8 +23,8 @@ def in_blobs(here):
 
 
 def fail_to_store(here, name):
-    fd = os.open(name, CREATE)
-    os.write(fd, b"a new report")
+    fd = open_busy(name, CREATE, b"a new")
+    os.write(fd, b" report")
     with here.quota_reached():
         fails(errno.EDQUOT, os.close, fd)
 
@@ -84,12 +85,13 @@ def test_a_late_release_leaves_the_next_writers_data_alone(here, there, first, q
         os.write(fd, first)
         socket.send_fds(sender, [b"."], [fd])
     with opened("late", CREATE) as fd:
-        os.write(fd, b"one half")
+        os.write(fd, b"one")
+        os.write(fd, b" half")
         with here.quota_reached() if quota else contextlib.nullcontext():
             receiver.close()
             for _ in range(10):  # nothing shows when the mount has served it
                 there.catch_up()
-                assert here.stored("blobs", "late") == b"old"
+                assert here.stored("blobs", "late") == b"one"
         os.write(fd, b", and the other")
     assert here.stored("blobs", "late") == b"one half, and the other"
 
@@ -126,8 +128,8 @@ def test_the_end_of_a_lock_commits_only_the_writes_that_it_covers(sandbox, node,
         with acting_as(uid):
             fcntl.flock(fd, fcntl.LOCK_EX)
     for holder, writers in itertools.product([0, 7], [[7], [8], [7, 8], [8, 7]]):
-        put(f"{mount}/blobs/data", b"old")
-        fd = os.open(f"{mount}/blobs/data", APPEND)
+        put(f"{mount}/blobs/data", b"")
+        fd = open_busy(f"{mount}/blobs/data", APPEND, b"old")
         lock = os.open(f"{mount}/keys/lock", os.O_RDWR | os.O_CREAT)
         with acting_as(holder):
             take(lock, fcntl.LOCK_EX)
@@ -177,18 +179,65 @@ def test_an_unlock_reports_the_failed_writes_of_its_own_user_only(sandbox, node,
     assert mount.stored("blobs", "shared") == b"old"
 
 
+@pytest.mark.parametrize("flags, size, is_duplicated, is_stored", [
+    (APPEND, 1, False, True), (CREATE, 1, False, True), (CREATE, 500_000, False, True),
+    (EXCLUSIVE, 1, True, True), (EXCLUSIVE, 1, False, False), (CREATE, 1 << 20, False, False)],
+    ids=[">>", ">", "long echo", "set -C", "tar", "cp"])
+def test_only_the_first_short_write_of_a_redirection_is_stored_at_once(here, flags, size,
+                                                                       is_duplicated, is_stored):
+    name = f"first-{flags}-{size}-{is_duplicated}"
+    with opened(name, flags) as fd:
+        if is_duplicated:
+            os.close(os.dup(fd))
+        os.write(fd, mmap.mmap(-1, size))  # aligned, so that the kernel does not split it
+        if is_stored:
+            os.write(fd, b"2")
+        assert len(here.stored("blobs", name)) == (size if is_stored else 0)
+        os.close(os.dup(fd))  # as after `echo >&3`
+        os.write(fd, b"3")
+        assert here.stored("blobs", name).endswith(b"3")
+
+
+def test_a_quiet_log_stores_each_line_at_once(here):
+    fd = open_busy("quiet", APPEND, b"1")
+    os.write(fd, b"2")
+    wait_for(lambda: here.stored("blobs", "quiet") == b"12", "the timer")
+    os.write(fd, b"3")
+    assert here.stored("blobs", "quiet") == b"123"
+    os.close(fd)
+
+
+def test_a_refused_echo_is_no_loss_to_the_log(sandbox, node):
+    hold = sandbox.dir / "hold"
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="blob/commit")
+    mount = Mount(sandbox, node, "proxied", url=proxy).start()
+    os.chdir(f"{mount}/blobs")
+    put("log.1", b"older")
+    log = open_busy("log", APPEND, b"1")
+    hold.touch()
+    echo = fork(fails, errno.EDQUOT, put, "log", b"2", APPEND)
+    wait_for(hold.read_text, "the commit")
+    with mount.quota_reached():
+        hold.unlink()
+        join(echo)
+    os.write(log, b"3")
+    os.close(log)
+    os.rename("log", "log.1")
+    assert mount.stored("blobs", "log.1") == b"13"
+
+
 def test_log_continues_after_a_failure(here):
-    fd = os.open("continued", APPEND)
+    fd = open_busy("continued", APPEND, b"first\n")
     os.write(fd, b"lost\n")
     with here.quota_reached():
         fails(errno.EDQUOT, os.fsync, fd)
     os.write(fd, b"stored\n")
     os.close(fd)
-    assert here.stored("blobs", "continued") == b"stored\n"
+    assert here.stored("blobs", "continued") == b"first\nstored\n"
 
 
 def test_lost_append_is_reported_to_its_writer_and_by_one_write(here):
-    fd = os.open("inherited", APPEND)
+    fd = open_busy("inherited", APPEND, b"first\n")
     os.write(fd, b"lost\n")
     with here.quota_reached():
         join(fork(fails, errno.EDQUOT, os.close, fd))
@@ -198,11 +247,11 @@ def test_lost_append_is_reported_to_its_writer_and_by_one_write(here):
     fails(errno.EDQUOT, os.write, fd, b"refused\n")  # a shell would have ignored the close
     os.write(fd, b"stored\n")
     os.close(fd)
-    assert here.stored("blobs", "inherited") == b"stored\n"
+    assert here.stored("blobs", "inherited") == b"first\nstored\n"
 
 
 def test_fsync_reports_a_lost_append_although_a_child_has_seen_it(here):
-    fd = os.open("synced", APPEND)
+    fd = open_busy("synced", APPEND, b"first\n")
     os.write(fd, b"lost\n")
     with here.quota_reached():
         join(fork(fails, errno.EDQUOT, os.close, fd))
@@ -218,14 +267,14 @@ def test_removal_of_buffered_data_is_reported(here, there):
 
     for remove in os.unlink, replace:
         for notices_first in False, True:
-            fd = os.open("removed", APPEND)
+            fd = open_busy("removed", APPEND, b"first\n")
             os.write(fd, b"line\n")
             remove(f"{there}/blobs/removed")
             if notices_first:
                 os.fstat(fd)
             fails(errno.EIO, os.fsync, fd)
             fails(errno.EIO, os.close, fd)
-        fd = os.open("removed", APPEND)
+        fd = open_busy("removed", APPEND, b"first\n")
         os.write(fd, b"line\n")
         remove(f"{here}/blobs/removed")  # as on a disk
         os.fsync(fd)
@@ -263,7 +312,7 @@ def test_append_never_fails_during_rotation(here, there, space):
         pid = fork(rotate, removes)
         while is_running(pid):
             fd = os.open(log, APPEND)
-            lines += os.write(fd, b"\n")
+            lines += os.write(fd, b"\n") + os.write(fd, b"\n")
             try:
                 os.close(fd)
             except OSError as e:

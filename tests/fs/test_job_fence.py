@@ -4,6 +4,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import subprocess
 import sys
 
 import pytest
@@ -123,7 +124,7 @@ def test_what_a_killed_job_left_open_stays_fenced(here, data):
         parents_group = os.getpgrp()
         os.setpgrp()
         os.getxattr(here, "system.tally.begin.1.default")
-        fd = os.open(path, os.O_WRONLY | os.O_TRUNC)
+        fd = os.open(path, os.O_WRONLY | (0 if data else os.O_TRUNC))
         os.write(fd, data)
         os.setpgid(0, parents_group)
         put(f"{here}/keys/notices", b"that the group is empty")
@@ -143,6 +144,32 @@ def test_the_end_of_a_job_stores_the_truncation_that_it_left_open(here, space, o
             f"setsid -f cat <{tmp_path}/fifo >{here}/{space}/{name} 2>&1",
             env=here.node.remote_env())
         assert here.stored(space, name) == b""
+
+
+@pytest.mark.parametrize("before, after, status", [
+    ("exec >>blobs/a; echo 1; echo 2", "exec >&-", 4),
+    ("exec 3>blobs/a", "exec 3>&-", 4),
+    ("exec 3>keys/a", "exec 3>&-", 4),
+    ("exec 3>keys/a", "echo 1 >&3", 4),
+    ("exec >events/a; printf '1\\n2'", "exec >&-", 4),
+    ("exec 3>>keys/a", "echo 1 >&3", 0),  # only the write fails, and its caller knows
+], ids=["buffer", "empty blob", "empty value", "replacement", "event", "append"])
+def test_a_job_fails_if_its_change_is_discarded(sandbox, node, before, after, status):
+    """The mount's key is revoked meanwhile. Only built-in commands run, since each process that
+    ends would commit the buffer."""
+    key = sandbox.write("key", node.create_key())
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}", url=node.url()).start()
+    for space in "keys", "blobs":
+        put(f"{mount}/{space}/a", b"old")
+    os.mkfifo(fifo := sandbox.dir / "fifo")
+    script = f"cd {mount}; {before}; read _ <{fifo}; {after}; true"
+    process = sandbox.spawn("tally", "lock", "job", "--", "sh", "-c", script, env=node.remote_env(),
+                            stderr=subprocess.PIPE)
+    with open(fifo, "w"):
+        node.tally("key", "revoke", "test")
+    error = process.communicate()[1]
+    assert process.returncode == status, error
+    assert (b"could not store a change" in error) == bool(status)
 
 
 def test_a_descriptor_and_a_daemon_outlive_a_job(here, space):
@@ -194,10 +221,8 @@ def test_a_job_reports_the_failed_writes_of_its_own_processes_only(here, announc
         fd = os.open(f"{here}/blobs/failing", os.O_WRONLY)
         os.write(fd, b"new")
         os.seteuid(0)
-        if announcer == 0:
-            fails(errno.ENOLCK, os.getxattr, here, "system.tally.end.2.default")
-        else:
-            os.getxattr(here, "system.tally.end.2.default")
+        result = os.getxattr(here, "system.tally.end.2.default")
+        assert (result == b"lost:%d" % errno.ENOLCK) == (announcer == 0)
         fails(errno.ENOLCK, os.close, fd)
 
     join(fork(end_beside_a_failing_write))

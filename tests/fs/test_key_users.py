@@ -96,11 +96,12 @@ def test_truncation_remains_its_users(host, space):
 def test_shared_descriptor_replaces_a_blob_at_once(host):
     """As in `sudo COMMAND >FILE`."""
     shell(host, 1, "echo old >blobs/d/shared")
+    version = int(os.getxattr(f"{host}/blobs/d/shared", "user.tally.version"))
     with acting_as(1):
         fd = os.open(f"{host}/blobs/d/shared", os.O_WRONLY | os.O_TRUNC)
     os.write(fd, b"new")
-    assert host.stored("blobs", "d/shared") == b"old\n"
     os.close(fd)
+    assert int(os.getxattr(f"{host}/blobs/d/shared", "user.tally.version")) == version + 1
 
 
 def test_other_clients_name_their_user(host):

@@ -10,7 +10,7 @@ import pytest
 
 from tallytest import DEADLINE_S, run, wait_for
 from tallytest.files import APPEND, assert_same, fork, get, join, put, thread_states
-from tallytest.mount import CAN_RESEND, Mount
+from tallytest.mount import CAN_RESEND, Mount, start_proxy
 
 STORED = ["tallyfs-fuse", "tallyfs-records"]
 
@@ -108,6 +108,28 @@ def test_open_files_survive_a_restart(manager, victims):
         pipe.send("continue")
     join(user)
     assert mount.is_mounted() and mount.stored("keys", "log") == b"12"
+    manager.stop()
+
+
+@pytest.mark.skipif(not CAN_RESEND, reason="the kernel cannot resend requests")
+def test_an_append_that_the_last_process_stored_is_not_repeated(sandbox, node):
+    hold = sandbox.dir / "hold"
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="blob/commit")
+    manager = Manager(mount := Mount(sandbox, node, "mount", url=proxy))
+    manager.start()
+    put(log := f"{mount}/blobs/log", b"1")
+    hold.touch()
+    user = fork(put, log, b"2", APPEND)
+    wait_for(hold.read_text, "the commit")
+    worker = mount.worker
+    mount.process.kill()
+    mount.wait()
+    wait_for(lambda: hold.read_text().count("held") == 2, "the worker's last commit")
+    hold.unlink()
+    wait_for(lambda: thread_states(worker) <= {"Z"}, "the worker to exit")
+    manager.start()
+    join(user)
+    assert mount.stored("blobs", "log") == b"12"
     manager.stop()
 
 

@@ -162,7 +162,8 @@ def test_write_is_not_repeated_after_its_result_was_evicted(sandbox, node):
                 lock_range(fcntl.LOCK_EX), lock_range(fcntl.LOCK_SH))
     clock = Mount(sandbox, node, "clock", "timeout=14", "cache=none").start()
     # The timer commits this one during the outage.
-    later.add(f"{mount}/blobs/log", APPEND, lambda fd: fails(errno.ETIMEDOUT, os.close, fd), line)
+    later.add(f"{mount}/blobs/log", os.O_WRONLY | os.O_CREAT,
+              lambda fd: fails(errno.ETIMEDOUT, os.close, fd), line)
     node.pause()
     callers.release()
     fails(errno.EAGAIN, os.stat, f"{clock}/keys/log")

@@ -285,12 +285,13 @@ def test_refused_overwrite_does_not_silently_empty_one_in_progress(here, space):
     path = f"{here}/{space}/overlap"
     put(path, b"old")
     first = os.open(path, CREATE)
-    os.write(first, b"new")
+    os.write(first, b"n")
+    os.write(first, b"ew")  # blobs/ buffers this one
     second = os.open(path, CREATE)
     fails(errno.EFBIG, os.pwrite, second, b"x", 1 << 50)
     outcome(os.close, second)
     error = outcome(os.close, first)
-    assert get(path) == here.stored(space, "overlap") == (b"old" if error else b"new")
+    assert get(path) == here.stored(space, "overlap") == (b"n" if error else b"new")
 
 
 def test_refused_append_does_not_cancel_the_truncation_of_another(sandbox, node, space):

@@ -54,8 +54,6 @@ int account_put_usage(struct request *r, struct tally_bytes tenant)
 	put_quotas(&r->json, "max_limits", limits.max, QUOTAS);
 	if (chunk_max < BLOB_CHUNK)
 		json_u64(&r->json, "max_chunk_bytes", chunk_max);
-	if (blob_outage(r->host->parts.blob) == BLOB_BUCKET_FAILING)
-		json_str(&r->json, "blobs_error", BLOB_OUTAGE_TEXT);
 	return r->out.err;
 }
 

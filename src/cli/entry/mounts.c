@@ -484,11 +484,17 @@ int mounts_end_job(const struct mounts *m, struct tally_errmsg *msg)
 		const struct query_result result =
 		    query_run(m, query_end, path, m->timeout_ms);
 		const int error = result.error;
+		int loss;
 
 		warn_if_unfenced(&result, path,
 		    "it has restarted during the command; see its log");
 		if (error == EINTR)
 			return TALLY_EINTR;
+		if (sscanf(result.text, TALLY_MOUNT_JOB_LOST "%d", &loss) == 1)
+			return tally_fail(msg, TALLY_EUNKNOWN,
+			    "the mount %s could not store a change that the command made (%s); "
+			    "see its ctl/last_error, and check the command's files",
+			    path, strerror(loss));
 		if (error && !is_unusable(error))
 			return tally_fail(msg, TALLY_EUNKNOWN,
 			    "the mount %s may not have stored the command's last changes: %s",

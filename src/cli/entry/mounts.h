@@ -42,8 +42,8 @@ int mounts_sync_again(const struct mounts *m, const char *cluster,
 int mounts_begin_job(
     const struct mounts *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Wait until the mounts have stored the job's changes, which close(2) does not
- * do for an emptied file. Returns TALLY_EUNKNOWN after a failure or the
- * timeout. Prints a warning for one that has restarted during the job. */
+ * do for an emptied file. Returns TALLY_EUNKNOWN if any was discarded, or after
+ * the timeout. Prints a warning for one that has restarted during the job. */
 int mounts_end_job(
     const struct mounts *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

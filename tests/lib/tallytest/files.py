@@ -42,6 +42,13 @@ def put(path, data, flags=CREATE, mode=0o666):
             data = data[os.write(fd, data):]
 
 
+def open_busy(path, flags, first):
+    """Open a blob and write `first`, which is stored at once. The next writes are buffered."""
+    fd = os.open(path, flags, 0o644)
+    os.write(fd, first)
+    return fd
+
+
 def get(path):
     with open(path, "rb") as f:
         return f.read()
