@@ -54,6 +54,8 @@ serves_while_full() {
 		fail "no alarm: $(cat "$work/out")"
 	request /readyz
 	[ "$http_status" = 200 ] || fail "not ready while full"
+	expect_status 0 tally lock "cleanup$fill_n" -- true
+	expect_status 1 tally get "cleanup$fill_n"
 	verify_keys
 }
 

@@ -324,6 +324,33 @@ def test_tally_lock_excludes_flock(sandbox, mounts):
     run("flock", "-n", path, "true")
 
 
+@pytest.mark.parametrize("quota", ["entries", "bytes"])
+def test_a_full_quota_admits_a_new_lock_that_excludes_flock(sandbox, mounts, quota):
+    node = mounts[0].node
+    node.tally("tenant", "create", quota)
+    for name in "ab":
+        node.tally("-t", quota, "set", name, "x" * 100)
+    node.tally("-t", quota, "limits", f"{quota}=1")
+    mount = Mount(sandbox, node, quota, f"keyfile={node.key_file(quota)}", source=node.url()).start()
+    node.tally("-t", quota, "lock", "unused/name", "true")
+    assert sorted(os.listdir(f"{mount}/keys")) == ["a", "b"]
+
+    def start(script):
+        return sandbox.spawn("tally", "lock", "new", "--", "sh", "-c", script, text=True,
+                             env=node.remote_env(quota), stdin=subprocess.PIPE,
+                             stdout=subprocess.PIPE)
+
+    holder = start("tally delete a && tally delete b && echo freed && cat && tally set new x")
+    assert holder.stdout.readline() == "freed\n"
+    node.tally("-t", quota, "limits", f"{quota}=1000")
+    node.tally("-t", quota, "lock", "-n", "new", "true", status=1)
+    run("flock", "-n", f"{mount}/keys/new", "true", status=1)
+    waiter = sandbox.spawn("flock", f"{mount}/keys/new", "grep", "-q", "x", f"{mount}/keys/new")
+    holder.communicate(timeout=DEADLINE_S)
+    assert (holder.returncode, waiter.wait(DEADLINE_S)) == (0, 0)
+    node.tally("-t", quota, "lock", "-n", "new", "true")
+
+
 # --- failures
 
 def test_locks_of_a_killed_mount_expire(sandbox, mounts):

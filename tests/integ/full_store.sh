@@ -30,6 +30,10 @@ wait_closely is_full
 expect_status 1 tally txn '{"then":[{"op":"delete","key":"n"},{"op":"set","key":"x","value":"1"}]}'
 expect_err 'full'
 
+# A job may be the one that frees space.
+expect_status 0 tally lock cleanup -- tally lock list cleanup
+expect_match cleanup
+
 expect_status 0 tally ttl fill/1 3600
 [ "$(tally ttl fill/1)" -gt 0 ] || fail "the TTL was not set"
 

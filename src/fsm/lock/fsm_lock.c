@@ -6,7 +6,10 @@
  * A lock by name is a pair of entries (wire/record/lock.h). It is granted when
  * neither record blocks it, and holds nothing until then. Only the entry of the
  * file is counted, and listed by its session. One record of a file and one of a
- * name can be in memory at a time. */
+ * name can be in memory at a time.
+ *
+ * A missing file that does not fit is not created. The name's number stands in
+ * for it, until a flock request finds a file of that name. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -625,6 +628,28 @@ static int lock_create(struct fsm_ctx *c, const struct cmd *op,
 	return err;
 }
 
+/* Like lock_create, but a lack of space must not stop the job that frees it.
+ * *ino is then left unchanged. */
+static int lock_create_if_fits(struct fsm_ctx *c, const struct cmd *op,
+    struct cmd_result *r, uint64_t *ino)
+{
+	struct fsm_meter *m = &c->fsm->meter;
+	uint64_t created;
+	int err;
+
+	if (m->budget.retains && m->budget.retains < CMD_ENTRY_MAX)
+		return 0; /* the disks are full */
+	err = lock_create(c, op, r, &created);
+	if (!err)
+		*ino = created;
+	if (err == TALLY_EBUSY &&
+	    m->store_bytes_before + m->need.grows > m->budget.max_store_bytes) {
+		m->need = (struct cmd_effect){0};
+		return 0;
+	}
+	return err == TALLY_EQUOTA ? 0 : err;
+}
+
 static int lock_request(const struct cmd *op, struct lock_entry *out)
 {
 	bool is_range = op->lock.is_posix && (op->lock.start || op->lock.end);
@@ -788,14 +813,14 @@ static int lock_add_pair(
 /* Add e, in place of the owner's pair old unless old.ino is 0. No waiter comes
  * between the two. */
 static int lock_replace_pair(struct fsm_ctx *c, const struct cmd *op,
-    struct lock_pair old, uint64_t ino, const struct lock_entry *e)
+    struct lock_pair old, uint64_t ino, struct lock_entry e)
 {
-	const struct lock_entry owner = {.owner = e->owner};
-	const struct lock_filter own = {e->session, &owner};
+	const struct lock_entry owner = {.owner = e.owner};
+	const struct lock_filter own = {e.session, &owner};
 	int err = old.ino ? lock_remove_pair(c, old, &own) : 0;
 
 	if (!err)
-		err = lock_add_pair(c, op, ino, *e);
+		err = lock_add_pair(c, op, ino, e);
 	return err || !old.ino ? err : lock_serve_pair(c, old);
 }
 
@@ -843,13 +868,13 @@ static int lock_request_pair(struct fsm_ctx *c, const struct cmd *op,
 	const struct lock_entry *own = lock_find_owner(name, e);
 	const struct lock_pair old = {name->ino, own ? own->partner : 0};
 	bool is_name_free = false, is_file_free = false;
-	uint64_t ino = file->ino;
+	uint64_t ino = file->ino ? file->ino : name->ino;
 	int err = lock_check(c, name, e, op, held, &is_name_free);
 
 	if (!err)
 		err = lock_check(c, file, e, op, held, &is_file_free);
-	if (!err && !ino)
-		err = lock_create(c, op, r, &ino);
+	if (!err && !file->ino)
+		err = lock_create_if_fits(c, op, r, &ino);
 	if (!err && !e->session)
 		err = fsm_session_new(c, &op->lock.session, &e->session);
 	if (err)
@@ -857,7 +882,7 @@ static int lock_request_pair(struct fsm_ctx *c, const struct cmd *op,
 	if (is_name_free && is_file_free)
 		e->fence = fsm_fence(c);
 	lock_set_result(r, e, e->session, ino);
-	return lock_replace_pair(c, op, old, ino, e);
+	return lock_replace_pair(c, op, old, ino, *e);
 }
 
 /* A wait is granted with the file that had the name when it was queued, since
@@ -890,13 +915,58 @@ static int lock_acquire_name(struct fsm_ctx *c, const struct cmd *op,
 	return lock_save(c, name);
 }
 
+/* Find a holder of the name that has no file, and that file could admit. */
+static const struct lock_entry *lock_find_fileless(
+    const struct fsm_locks *name, const struct fsm_locks *file)
+{
+	if (file->n >= FSM_LOCKS_FILE_MAX)
+		return NULL;
+	for (uint32_t i = 0; i < name->n; i++) {
+		const struct lock_entry *e = &name->v[i];
+
+		if (e->is_confirmed && e->partner == name->ino &&
+		    !lock_is_blocked(file, e))
+			return e;
+	}
+	return NULL;
+}
+
+/* Before a flock request, give its file to those holders of the file's name for
+ * which none could be created. lock_acquire_file reports any refusal. */
+static int lock_adopt_file(struct fsm_ctx *c, const struct cmd *op)
+{
+	const struct query_scope scope = fsm_query_scope(c);
+	uint8_t path[TALLY_PATH_MAX];
+	struct cmd named = *op;
+	uint64_t ino;
+	int err = lock_find(c, op, &ino);
+
+	if (!err && !named.key.len)
+		err = query_resolve(c->txn, &scope, ino, path, &named.key);
+	while (!err && ino) {
+		struct fsm_locks *name, *file;
+		const struct lock_entry *holder;
+
+		err = lock_load_name(c, &named, &name);
+		if (err || !name->n)
+			break;
+		err = lock_load(c, LOCK_FLOCK, ino, &file);
+		holder = err ? NULL : lock_find_fileless(name, file);
+		if (!holder)
+			break;
+		err = lock_replace_pair(c, &named,
+		    (struct lock_pair){name->ino, name->ino}, ino, *holder);
+	}
+	return fsm_is_local(err) ? err : 0;
+}
+
 static int lock_acquire(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_session s = {0};
-	const int err = op->lock.session.id
-			    ? fsm_session_load(c, &op->lock.session, &s)
-			    : fsm_session_check_new(c, &op->lock.session);
+	int err = op->lock.session.id
+		      ? fsm_session_load(c, &op->lock.session, &s)
+		      : fsm_session_check_new(c, &op->lock.session);
 
 	if (err)
 		return err;
@@ -904,7 +974,9 @@ static int lock_acquire(
 		return TALLY_ESESSION;
 	if (lock_is_by_name(c, op))
 		return lock_acquire_name(c, op, s.s.held, r);
-	return lock_acquire_file(c, op, s.s.held, r);
+	if (c->space == TALLY_SPACE_KEYS && !op->lock.is_posix)
+		err = lock_adopt_file(c, op);
+	return err ? err : lock_acquire_file(c, op, s.s.held, r);
 }
 
 /* Cancel a request. If it has been granted meanwhile, release it.

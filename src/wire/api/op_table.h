@@ -431,7 +431,7 @@ OP(fs_lock,
     ARG(wait, U64, 0, "number of a queued request, unique in the session"),
     .routes = {V1 "fs/lock"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE,
-    .flags = OP_TENANT | OP_SPACE | OP_INO | OP_GROWS | OP_METADATA,
+    .flags = OP_TENANT | OP_SPACE | OP_INO | OP_METADATA,
     .help = "lock a file or a byte range by inode number",
     .details = "With wait, the request is queued unless it would deadlock.",
     .result = "{granted, session, ino: string, fence?, wait?}")
@@ -461,7 +461,7 @@ OP_LIKE(fs_lock_test, fs_lock,
 OP(lock_open,
     NEW_SESSION_ARGS,
     .routes = {V1 "lock/open"}, .methods = OP_POST, .role = OP_READWRITE,
-    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS,
+    .kind = OP_WRITE, .flags = OP_TENANT,
     .help = "open a lock session",
     .result = "{session}")
 
@@ -473,8 +473,8 @@ OP(lock_acquire,
     ARG(owner, U64, 0, "the lock owner within the session")
     NEW_SESSION_ARGS,
     .routes = {V1 "lock/acquire"}, .methods = OP_POST, .role = OP_READWRITE,
-    .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_PERM,
-    .help = "lock a key, creating it if necessary",
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_PERM,
+    .help = "lock a key, creating it if it is missing and fits",
     .result = "{granted, session, ino: string, fence?, wait?}")
 
 OP(lock_renew,

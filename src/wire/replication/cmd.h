@@ -262,7 +262,8 @@ struct cmd_budget {
 	uint64_t writes;
 	uint64_t max_store_bytes;
 	/* Bytes of history records that one revision may add, or 0 for any;
-	 * further changes omit their contents. */
+	 * further changes omit their contents. It is less than CMD_ENTRY_MAX
+	 * only if the disks are full. */
 	uint64_t retains;
 };
 

@@ -182,6 +182,18 @@ START_TEST(no_command_exceeds_max_store_bytes)
 }
 END_TEST
 
+START_TEST(a_lock_is_granted_without_a_file_that_does_not_fit)
+{
+	struct cmd op = tfsm_op(CMD_LOCK, "new");
+
+	make_files(0);
+	op.lock.session.lease_ms = 1000;
+	ck_assert_int_eq(run_within(&op, ANY, tfsm_state(&f).bytes + 1), 0);
+	ck_assert(f.r.succeeded && !tfsm_has(&f, "new", ""));
+	ck_assert_int_eq(run_within(&op, ANY, ANY), TALLY_ELOCKED);
+}
+END_TEST
+
 START_TEST(results_use_the_budget)
 {
 	const struct cmd get = tfsm_op(CMD_GET, "d/0");
@@ -293,9 +305,10 @@ int main(void)
 	const TTest *const tests[] = {the_estimate_covers_a_new_value,
 	    an_oversized_value_reserves_nothing,
 	    small_commands_on_large_entries_are_deferred,
-	    no_command_exceeds_max_store_bytes, results_use_the_budget,
-	    batches_of_removals_end_with_the_budget, a_restore_is_measured,
-	    the_budget_has_a_fixed_encoding,
+	    no_command_exceeds_max_store_bytes,
+	    a_lock_is_granted_without_a_file_that_does_not_fit,
+	    results_use_the_budget, batches_of_removals_end_with_the_budget,
+	    a_restore_is_measured, the_budget_has_a_fixed_encoding,
 	    every_command_that_writes_reserves_something,
 	    a_transaction_reserves_its_larger_branch};
 
