@@ -84,10 +84,6 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 		return "; for a file, use --from FILE";
 	if (strstr(text, "consistency=local"))
 		return " (--local)";
-	if (err == TALLY_ESESSION && c->cmd->run != cli_lock &&
-	    getenv("TALLY_FENCE"))
-		return " (the write was fenced by TALLY_FENCE, whose lock is lost or belongs to another tenant or cluster; "
-		       "a job does not inherit -u, -s or -k from `tally lock`)";
 	return "";
 }
 

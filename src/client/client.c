@@ -796,6 +796,17 @@ static void client_explain_malformed(
 	    "%s; upgrade the daemon if it is older than this client", why.text);
 }
 
+/* A process may not know that it has inherited a fence. */
+static void client_explain_fence(const char *fence, struct tally_response *a)
+{
+	const char *inherited = secure_getenv("TALLY_FENCE");
+
+	if (inherited && strcmp(fence, inherited) == 0)
+		(void)tally_fail(&a->error, TALLY_ESESSION,
+		    "the write was fenced by TALLY_FENCE: its `tally lock` job has ended or lost the lock, or belongs to another cluster or tenant; "
+		    "to write without that lock, as a daemon that outlives its job must, start the program with `env -u TALLY_FENCE`");
+}
+
 int tally_stream(struct tally *t, const struct tally_request *call,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
     struct tally_response *a)
@@ -845,6 +856,8 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 		a->is_malformed = false;
 	if (a->is_malformed)
 		client_explain_malformed(call, a, err);
+	if (err == TALLY_ESESSION && call->fence)
+		client_explain_fence(call->fence, a);
 	tally_buf_fini(&r.head);
 	return err;
 }

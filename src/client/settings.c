@@ -3,8 +3,10 @@
  *
  * The file describes one cluster. Its API key, CA and tenant apply only if each
  * address in use is one of its own. That is decided once, here: a client
- * follows no redirects, and learns no addresses from the nodes. Nothing is
- * exported, so a child process decides again for its own addresses. */
+ * follows no redirects, and learns no addresses from the nodes.
+ *
+ * `tally lock` passes its settings to its job in variables that act as a second
+ * such file. A job that names another cluster thus sends it no key. */
 #include <config.h>
 
 #include "client/settings.h"
@@ -28,6 +30,10 @@ enum variable { VAR_URL, VAR_SOCKET, VAR_KEY, VAR_CA, VAR_TENANT, VARS };
 
 static const char *const variable_names[VARS] = {
     "TALLY_URL", "TALLY_SOCKET", "TALLY_KEY", "TALLY_CA", "TALLY_TENANT"};
+static const char *const job_names[VARS] = {[VAR_URL] = "TALLY_LOCK_SOURCE",
+    [VAR_KEY] = "TALLY_LOCK_KEY",
+    [VAR_CA] = "TALLY_LOCK_CA",
+    [VAR_TENANT] = "TALLY_LOCK_TENANT"};
 
 struct conf_file {
 	char *path; /* NULL if there is none */
@@ -364,24 +370,32 @@ static int combine(struct tally_settings *s, const struct conf_file *f,
     const struct tally_opts *given, unsigned flags, struct tally_errmsg *msg)
 {
 	const bool wants_key = !(flags & TALLY_SETTINGS_NO_KEY);
+	/* A line in fstab must not depend on the shell that mounts it. */
+	const bool is_fixed = flags & TALLY_SETTINGS_MOUNT && given->source;
+	char job_path[] = "the settings of `tally lock`";
+	struct conf_file job = {.path = job_path};
 	enum overlap overlap;
 
+	for (enum variable id = 0; id < VARS; id++)
+		if (job_names[id])
+			job.values[id] = env_value(job_names[id]);
 	set_default(&s->source, given->source);
 	set_default(&s->source, env_value("TALLY_URL"));
 	set_default(&s->source, env_value("TALLY_SOCKET"));
+	set_default(&s->source, job.values[VAR_URL]);
 	set_default(&s->source, f->values[VAR_URL]);
 	set_default(&s->source, f->values[VAR_SOCKET]);
 	if (!s->source)
 		s->source = tally_default_source();
+	if (!is_fixed && file_overlap(&job, s->source) == OVERLAP_ALL)
+		f = &job;
 	overlap = file_overlap(f, s->source);
 
 	set_default(&s->key_file, given->key_file);
 	set_default(&s->tenant, given->tenant);
 	set_default(&s->ca_file, given->ca_file);
 	set_default(&s->ca_file, env_value("TALLY_CA"));
-	/* A line in fstab must not depend on the shell that mounts it. */
-	if (flags & TALLY_SETTINGS_MOUNT && given->source &&
-	    overlap != OVERLAP_ALL)
+	if (is_fixed && overlap != OVERLAP_ALL)
 		return take_from_file(s, f, overlap, wants_key, msg);
 	set_tenant(s, env_value("TALLY_TENANT"));
 	if (wants_key)
@@ -423,4 +437,71 @@ void tally_settings_apply(
 	opts->key_file = s->key_file;
 	opts->ca_file = s->ca_file;
 	opts->tenant = s->tenant;
+}
+
+/* --- passing the settings to a job, which may change its directory */
+
+/* Return the list with absolute paths. The caller frees it. */
+static char *absolute_source(const char *source)
+{
+	struct tally_source *all;
+	char *list = NULL;
+	unsigned n;
+
+	if (tally_sources_parse(source, &all, &n, NULL))
+		return tally_strdup(source);
+	for (unsigned i = 0; i < n; i++) {
+		char *before = list;
+		char *word = all[i].path ? tally_absolute_path(all[i].path)
+					 : tally_strdup(all[i].text);
+
+		list =
+		    tally_format("%s%s%s", i ? before : "", i ? "," : "", word);
+		free(before);
+		free(word);
+	}
+	tally_sources_free(all, n);
+	if (!check_addresses(list, NULL))
+		return list;
+	free(list); /* it is too long for a socket's address */
+	return tally_strdup(source);
+}
+
+/* value may be NULL. */
+static void export_value(const char *name, const char *value)
+{
+	(void)(value ? setenv(name, value, 1) : unsetenv(name));
+}
+
+static void export_path(enum variable id, const char *path)
+{
+	char *absolute = path ? tally_absolute_path(path) : NULL;
+
+	export_value(job_names[id], absolute);
+	if (env_value(variable_names[id]))
+		export_value(variable_names[id], absolute);
+	free(absolute);
+}
+
+void tally_settings_export(
+    const struct tally_settings *s, const struct tally_opts *given)
+{
+	char *source = absolute_source(s->source);
+	const bool is_url = strncmp(source, "http", strlen("http")) == 0;
+
+	export_value(job_names[VAR_URL], source);
+	if (given->source || env_value("TALLY_URL") ||
+	    env_value("TALLY_SOCKET")) {
+		export_value("TALLY_URL", NULL);
+		export_value(is_url ? "TALLY_URL" : "TALLY_SOCKET", source);
+	}
+	free(source);
+	/* TALLY_KEY would go to any address that the job names. */
+	if (given->key_file)
+		export_value("TALLY_KEY", NULL);
+	export_path(VAR_KEY, s->key_file);
+	export_path(VAR_CA, s->ca_file);
+	export_value(job_names[VAR_TENANT], s->tenant);
+	if (given->tenant)
+		export_value("TALLY_TENANT", given->tenant);
 }

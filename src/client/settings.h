@@ -41,5 +41,9 @@ void tally_settings_fini(struct tally_settings *s);
 /* Make the four fields of opts point into s. */
 void tally_settings_apply(
     const struct tally_settings *s, struct tally_opts *opts);
+/* Change the environment so that child processes choose s, which resulted from
+ * the options in given. Only paths of secrets are exported. Not thread-safe. */
+void tally_settings_export(
+    const struct tally_settings *s, const struct tally_opts *given);
 
 #endif

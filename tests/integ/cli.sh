@@ -339,7 +339,7 @@ test_fence() {
 	for write in 'set fenced 9' 'delete fenced' 'bump fenced' 'cache set fenced 9' \
 		'publish fenced 9' 'blob rm fenced' 'blob put fenced /dev/null'; do
 		# shellcheck disable=SC2086 # several words
-		refused 1 'fenced by TALLY_FENCE' env TALLY_FENCE="$fence" tally $write
+		refused 1 'fenced by TALLY_FENCE.*has ended.*env -u TALLY_FENCE' env TALLY_FENCE="$fence" tally $write
 	done
 	expect_status 1 env TALLY_FENCE="$fence" tally txn '{"then":[{"op":"delete","key":"fenced"}]}'
 	prints 2 env TALLY_FENCE="$fence" tally get fenced

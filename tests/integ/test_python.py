@@ -318,6 +318,8 @@ def test_a_lost_lock_is_fenced_and_passed_on(node, db, monkeypatch, cause):
             db.call("POST", "lock/release", session=session)
         for client in held, connect(node):
             raises(tallyfs.LockLost, client.set, "a", "")
+        with pytest.raises(tallyfs.LockLost, match="env -u TALLY_FENCE"):
+            connect(node).set("a", "")
             raises(tallyfs.LockLost, client.publish, "t", 1)
             raises(tallyfs.LockLost, client.upload, "/blobs/b", io.BytesIO(bytes(4 << 20)))
     assert waiter.result() > held.fence

@@ -130,6 +130,9 @@ _REFUSALS: dict[str, type[Refused]] = {
     "TALLY_EEXIST": Conflict, "TALLY_ECOMPARE": Conflict, "TALLY_ENOKEY": Conflict,
     "TALLY_EPRECOND": Conflict, "TALLY_ENOTFOUND": NotFound, "TALLY_ELOCKED": Locked,
     "TALLY_ESESSION": LockLost}
+_FENCED = ("the write was fenced by TALLY_FENCE: its `tally lock` job has ended or lost the lock, "
+           "or belongs to another cluster or tenant; to write without that lock, as a daemon "
+           "that outlives its job must, start the program with `env -u TALLY_FENCE`")
 
 
 class Change(NamedTuple):
@@ -1063,6 +1066,8 @@ class _Cluster:
 _HOST_FILE = "/etc/tally/client.conf"
 _FILE_BYTES = 65536
 _VARIABLES = "TALLY_URL", "TALLY_SOCKET", "TALLY_KEY", "TALLY_CA", "TALLY_TENANT"
+_JOB_VARIABLES = {"TALLY_URL": "TALLY_LOCK_SOURCE", "TALLY_KEY": "TALLY_LOCK_KEY",
+                  "TALLY_CA": "TALLY_LOCK_CA", "TALLY_TENANT": "TALLY_LOCK_TENANT"}
 
 
 def _may_exist(path: str) -> bool:
@@ -1185,8 +1190,12 @@ def _settings(nodes: str | None, key_file: str | None, ca_file: str | None,
     """Complete the arguments from the environment and client.conf."""
     path = _find_conf()
     conf = _read_conf(path) if path else {}
+    job = {name: value for name, own in _JOB_VARIABLES.items() if (value := os.environ.get(own))}
     if nodes is None:
-        nodes = (_address_lists(os.environ) or _address_lists(conf) or [_default_socket()])[0]
+        nodes = (_address_lists(os.environ) or _address_lists(job) or _address_lists(conf)
+                 or [_default_socket()])[0]
+    if _addresses(nodes) <= _addresses(*_address_lists(job)):
+        path, conf = "the settings of `tally lock`", job
     key_file = key_file or os.environ.get("TALLY_KEY", key_file)
     ca_file = ca_file or os.environ.get("TALLY_CA")
     tenant = tenant or os.environ.get("TALLY_TENANT")
@@ -1345,7 +1354,12 @@ class _Operations:
         else:
             target += _query(arguments)
         head = f"{method} {target} HTTP/1.1\r\n{headers}"
-        return self._cluster.send(_Request(head, body or b"", is_write=True, id=key))
+        try:
+            return self._cluster.send(_Request(head, body or b"", is_write=True, id=key))
+        except LockLost as error:
+            if not self._fence or self._fence != os.environ.get("TALLY_FENCE"):
+                raise
+            raise LockLost(_FENCED, error.code) from None
 
     def call(self, method: str, route: str, body: bytes | None = None, /, **arguments: Any) -> Any:
         """Perform any operation that ends, as in call("GET", "fs/stat", path="app").
