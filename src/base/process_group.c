@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The group gets the terminal only when it tries to use it, because other
+/* The command's parent is a guard process. As their subreaper, the guard has
+ * exactly the command's processes as its descendants, even after the caller has
+ * died. It reports their events through a pipe, and exits after the last one.
+ *
+ * The group gets the terminal only when it tries to use it, because other
  * members of a pipeline may need it. Until then, the caller forwards the
- * terminal's signals. */
+ * terminal's signals. From then on, the guard is in the group to observe them.
+ * Otherwise it is in neither group, so it survives a signal to either. */
 #include <config.h>
 
 #include "base/process_group.h"
@@ -17,50 +22,209 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/buf.h"
 #include "base/duration.h"
 #include "base/libc.h"
 #include "base/mem.h"
 
-enum { GUARD_POLL_MS = 50, RUN_KILL_MS = 1000, STATUS_NONE = -1 };
+enum { GUARD_POLL_MS = 50, RUN_KILL_MS = 1000 };
 
-/* Receive the group's ID, and end the group at the end of the pipe. The guard
- * is in neither group, so it survives a signal to either. */
-static _Noreturn void guard_main(int fd, unsigned kill_ms)
+static const char exempt_name[] = "tally-exempt";
+
+/* From the guard. The first one has the command's ID, or -1 and an errno. */
+struct report {
+	pid_t pid;  /* 0 for a signal from the terminal */
+	int status; /* as from waitpid(2), or that signal */
+};
+
+/* --- descendants */
+
+void process_group_exempt(void)
 {
-	pid_t id;
-	char end;
-
-	(void)setpgid(0, 0);
-	(void)dup2(fd, STDIN_FILENO);
-	closefrom(STDIN_FILENO + 1);
-	if (read(STDIN_FILENO, &id, sizeof(id)) != sizeof(id) ||
-	    read(STDIN_FILENO, &end, 1) != 0)
-		_exit(0);
-	(void)kill(-id, SIGTERM);
-	for (unsigned ms = 0; kill(-id, SIGCONT) == 0; ms += GUARD_POLL_MS) {
-		if (ms >= kill_ms) {
-			(void)kill(-id, SIGKILL);
-			break;
-		}
-		(void)poll(NULL, 0, GUARD_POLL_MS);
-	}
-	_exit(0);
+	(void)prctl(PR_SET_NAME, exempt_name);
 }
 
-static void become_leader(const sigset_t *blocked, int guard_fd, pid_t parent)
+static bool is_exempt(pid_t pid)
 {
-	const pid_t id = getpid();
+	char *path = tally_format("/proc/%d/comm", (int)pid);
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	char name[sizeof(exempt_name)] = "";
 
+	free(path);
+	if (fd < 0)
+		return false;
+	if (read(fd, name, sizeof(name) - 1) < 0)
+		*name = '\0';
+	(void)close(fd);
+	return strcmp(name, exempt_name) == 0;
+}
+
+/* Append the IDs of parent's children to pids. */
+static void list_children(pid_t parent, struct tally_buf *pids)
+{
+	char *pattern = tally_format("/proc/%d/task/*/children", (int)parent);
+	glob_t lists = {0};
+
+	(void)glob(pattern, GLOB_NOSORT, NULL, &lists);
+	for (size_t i = 0; i < lists.gl_pathc; i++) {
+		FILE *list = fopen(lists.gl_pathv[i], "re");
+		char *word = NULL;
+		size_t size = 0;
+
+		while (list && getdelim(&word, &size, ' ', list) > 0) {
+			const pid_t pid = (pid_t)strtol(word, NULL, 10);
+
+			if (pid > 0)
+				tally_buf_le32(pids, (uint32_t)pid);
+		}
+		free(word);
+		if (list)
+			(void)fclose(list);
+	}
+	globfree(&lists);
+	free(pattern);
+}
+
+/* Signal the guard's descendants outside the group, and the group too if
+ * includes_group is set. All are listed first and parents are signalled first,
+ * so that no script continues because its step has ended. */
+static void signal_descendants(
+    const struct process_group *g, int sig, bool includes_group)
+{
+	struct tally_buf pids = tally_buf(SIZE_MAX);
+
+	if (g->guard)
+		list_children(g->guard, &pids);
+	for (size_t at = 0; at < pids.len; at += sizeof(uint32_t))
+		list_children((pid_t)get_le32(pids.p + at), &pids);
+	if (includes_group && !g->is_empty)
+		(void)kill(-g->id, sig);
+	for (size_t at = 0; at < pids.len; at += sizeof(uint32_t)) {
+		const pid_t pid = (pid_t)get_le32(pids.p + at);
+
+		if (getpgid(pid) != g->id)
+			(void)kill(pid, sig);
+	}
+	tally_buf_fini(&pids);
+}
+
+void process_group_signal(const struct process_group *g, int sig)
+{
+	if (sig == SIGKILL && g->guard)
+		(void)setpgid(g->guard, g->guard);
+	signal_descendants(g, sig, true);
+	if (sig != SIGWINCH)
+		signal_descendants(g, SIGCONT, true);
+}
+
+/* --- the guard */
+
+static void guard_report(int fd, pid_t pid, int status)
+{
+	const struct report report = {pid, status};
+
+	/* This fails only if the caller has died, which guard_main notices. */
+	if (write(fd, &report, sizeof(report)) < 0)
+		return;
+}
+
+/* Without /proc, no child is found, and so none is exempt. */
+static bool guard_has_only_exempt_children(void)
+{
+	struct tally_buf pids = tally_buf(SIZE_MAX);
+	bool are_exempt;
+
+	list_children(getpid(), &pids);
+	are_exempt = pids.len > 0;
+	for (size_t at = 0; are_exempt && at < pids.len; at += sizeof(uint32_t))
+		are_exempt = is_exempt((pid_t)get_le32(pids.p + at));
+	tally_buf_fini(&pids);
+	return are_exempt;
+}
+
+/* Collect the processes that have ended, and exit if none is left. */
+static void guard_collect(pid_t id, int fd)
+{
+	int status;
+	pid_t pid;
+
+	while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0)
+		if (WIFSTOPPED(status) ? getpgid(pid) == id : pid == id)
+			guard_report(fd, pid, status);
+	if (pid < 0 || guard_has_only_exempt_children())
+		_exit(0);
+}
+
+/* Supervise the command id until the caller dies, and then end the command. */
+static _Noreturn void guard_main(
+    pid_t id, int fd, pid_t caller, unsigned kill_ms)
+{
+	struct process_group g = {.id = id, .guard = getpid()};
+	tally_msec kill_at;
+	siginfo_t info;
+	sigset_t all;
+
+	(void)sigfillset(&all);
+	(void)sigprocmask(SIG_SETMASK, &all, NULL);
+	(void)prctl(PR_SET_PDEATHSIG, SIGCHLD);
+	while (getppid() == caller) {
+		const int sig = sigwaitinfo(&all, &info);
+
+		if (sig == SIGCHLD)
+			guard_collect(id, fd);
+		if ((sig == SIGINT || sig == SIGQUIT) &&
+		    info.si_code == SI_KERNEL)
+			guard_report(fd, 0, sig);
+		(void)kill(caller, SIGCHLD);
+	}
+	kill_at = tally_clock_mono_ms() + kill_ms;
+	process_group_signal(&g, SIGTERM);
+	for (;;) {
+		guard_collect(id, fd);
+		g.is_empty = g.is_empty || kill(-id, 0);
+		if (tally_clock_mono_ms() >= kill_at)
+			process_group_signal(&g, SIGKILL);
+		(void)poll(NULL, 0, GUARD_POLL_MS);
+	}
+}
+
+/* --- the command */
+
+static void become_leader(const sigset_t *blocked, pid_t guard)
+{
 	/* The parent's handlers would consume a signal for the command. */
 	for (int sig = 1; sig < NSIG; sig++)
 		if (sigismember(blocked, sig) == 1 &&
 		    signal(sig, SIG_DFL) == SIG_IGN)
 			(void)signal(sig, SIG_IGN);
 	(void)sigprocmask(SIG_UNBLOCK, blocked, NULL);
-	(void)prctl(PR_SET_PDEATHSIG, SIGTERM); /* if the guard is killed too */
-	if (setpgid(0, 0) || getppid() != parent ||
-	    write(guard_fd, &id, sizeof(id)) != sizeof(id))
+	(void)prctl(PR_SET_PDEATHSIG, SIGTERM); /* if the guard is killed */
+	if (setpgid(0, 0) || getppid() != guard)
 		_exit(PROCESS_GROUP_NO_EXEC);
+}
+
+/* Turn this process into the guard. Returns only in the command's process. */
+static void fork_command(
+    const sigset_t *blocked, int fd, pid_t caller, unsigned kill_ms)
+{
+	const pid_t guard = getpid();
+	pid_t id;
+
+	(void)setpgid(0, 0);
+	(void)prctl(PR_SET_CHILD_SUBREAPER, 1);
+	id = fork();
+	if (id == 0) {
+		become_leader(blocked, guard);
+		return;
+	}
+	if (id > 0)
+		(void)setpgid(id, id);
+	guard_report(fd, id, errno);
+	if (id < 0)
+		_exit(0);
+	(void)dup2(fd, STDIN_FILENO);
+	closefrom(STDIN_FILENO + 1);
+	guard_main(id, STDIN_FILENO, caller, kill_ms);
 }
 
 static _Noreturn void execute(char **argv)
@@ -81,81 +245,37 @@ int process_group_start(struct process_group *g, char **argv,
     const sigset_t *blocked, unsigned kill_ms, void (*prepare)(void *arg),
     void *arg)
 {
-	const pid_t parent = getpid();
-	int fds[2], error;
+	const pid_t caller = getpid();
+	struct report first = {-1, ECHILD};
+	int fds[2];
 
-	/* An orphan that has ended stays in the group until it is collected. */
+	/* An orphan that has ended stays in the group until it is collected,
+	 * which this process does if the guard is killed. */
 	if (prctl(PR_SET_CHILD_SUBREAPER, 1) || pipe2(fds, O_CLOEXEC))
 		return errno;
-	*g = (struct process_group){
-	    .guard_fd = fds[1], .guard = fork(), .status = STATUS_NONE};
+	*g = (struct process_group){.guard_fd = fds[0],
+	    .guard = fork(),
+	    .status = PROCESS_GROUP_RUNNING};
 	if (g->guard == 0) {
-		(void)close(fds[1]);
-		guard_main(fds[0], kill_ms);
-	}
-	g->id = g->guard < 0 ? -1 : fork();
-	if (g->id == 0) {
-		become_leader(blocked, fds[1], parent);
-		/* The guard waits for the end of the pipe. */
-		(void)close(fds[1]);
+		fork_command(blocked, fds[1], caller, kill_ms);
 		if (prepare)
 			prepare(arg);
 		execute(argv);
 	}
-	error = errno;
-	(void)close(fds[0]);
-	if (g->id < 0) {
+	if (g->guard < 0)
+		first.status = errno;
+	(void)close(fds[1]);
+	while (read(fds[0], &first, sizeof(first)) < 0 && errno == EINTR)
+		continue;
+	if (first.pid < 0) {
 		dismiss_guard(g);
-		return error;
+		return first.status;
 	}
-	(void)setpgid(g->id, g->id);
+	g->id = first.pid;
+	(void)fcntl(fds[0], F_SETFL, O_NONBLOCK);
 	g->terminal = open("/dev/tty", O_RDWR | O_CLOEXEC);
 	(void)signal(SIGTTOU, SIG_IGN); /* this may be in the background now */
 	return 0;
-}
-
-void process_group_signal(const struct process_group *g, int sig)
-{
-	(void)kill(-g->id, sig);
-	if (sig != SIGWINCH)
-		(void)kill(-g->id, SIGCONT);
-}
-
-/* Kill the descendants of parent, except for spared. Each is stopped first, so
- * that it cannot fork or leave orphans while its children are listed. */
-static void kill_descendants(pid_t parent, pid_t spared)
-{
-	char *pattern = tally_format("/proc/%d/task/*/children", (int)parent);
-	glob_t lists = {0};
-
-	(void)glob(pattern, GLOB_NOSORT, NULL, &lists);
-	for (size_t i = 0; i < lists.gl_pathc; i++) {
-		FILE *list = fopen(lists.gl_pathv[i], "re");
-		char *word = NULL;
-		size_t size = 0;
-
-		while (list && getdelim(&word, &size, ' ', list) > 0) {
-			const pid_t pid = (pid_t)strtol(word, NULL, 10);
-
-			if (pid <= 0 || pid == spared)
-				continue;
-			(void)kill(pid, SIGSTOP);
-			kill_descendants(pid, spared);
-			(void)kill(pid, SIGKILL);
-		}
-		free(word);
-		if (list)
-			(void)fclose(list);
-	}
-	globfree(&lists);
-	free(pattern);
-}
-
-void process_group_kill(const struct process_group *g)
-{
-	/* Orphans are found too, because this process is their subreaper. */
-	kill_descendants(getpid(), g->guard);
-	(void)kill(-g->id, SIGKILL);
 }
 
 static bool move_terminal(const struct process_group *g, pid_t from, pid_t to)
@@ -178,9 +298,9 @@ static void stop_job(const struct process_group *g, pid_t who)
 
 void process_group_suspend(struct process_group *g)
 {
-	(void)kill(-g->id, SIGSTOP);
+	signal_descendants(g, SIGSTOP, true);
 	stop_job(g, getpid());
-	(void)kill(-g->id, SIGCONT);
+	signal_descendants(g, SIGCONT, true);
 }
 
 static void on_stopped(const struct process_group *g, int sig)
@@ -191,6 +311,8 @@ static void on_stopped(const struct process_group *g, int sig)
 		return;
 	if (sig == SIGTSTP || (owner != g->id && owner != getpgrp()))
 		stop_job(g, 0);
+	if (g->guard && g->status == PROCESS_GROUP_RUNNING)
+		(void)setpgid(g->guard, g->id);
 	if (sig != SIGTSTP)
 		(void)move_terminal(g, getpgrp(), g->id);
 	/* In an orphaned background job, it would only stop again. */
@@ -198,7 +320,7 @@ static void on_stopped(const struct process_group *g, int sig)
 		(void)kill(-g->id, SIGCONT);
 }
 
-static void release(struct process_group *g)
+void process_group_release(struct process_group *g)
 {
 	dismiss_guard(g);
 	(void)move_terminal(g, g->id, getpgrp());
@@ -206,26 +328,38 @@ static void release(struct process_group *g)
 		(void)close(g->terminal);
 }
 
+static void on_report(struct process_group *g, struct report report)
+{
+	if (!report.pid) {
+		g->interrupted_by = report.status;
+		signal_descendants(g, report.status, false);
+	} else if (WIFSTOPPED(report.status)) {
+		on_stopped(g, WSTOPSIG(report.status));
+	} else {
+		g->status = report.status;
+		if (g->guard) /* or the group would never be empty */
+			(void)setpgid(g->guard, g->guard);
+	}
+}
+
 bool process_group_poll(struct process_group *g)
 {
-	int status;
-	pid_t pid;
+	struct report report;
 
-	while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
-		if (WIFSTOPPED(status) && getpgid(pid) == g->id)
-			on_stopped(g, WSTOPSIG(status));
-		else if (!WIFSTOPPED(status) && pid == g->id)
-			g->status = status;
-		else if (!WIFSTOPPED(status) && pid == g->guard)
+	while ((report.pid = waitpid(-1, &report.status, WNOHANG)) > 0) {
+		if (report.pid == g->guard)
 			g->guard = 0;
+		else if (report.pid == g->id)
+			on_report(g, report);
 	}
+	while (read(g->guard_fd, &report, sizeof(report)) == sizeof(report))
+		on_report(g, report);
 	/* The command itself may have moved to another group. */
-	if (kill(-g->id, 0) == 0 || errno == EPERM ||
-	    waitid(P_PID, (id_t)g->id, &(siginfo_t){0},
-		WEXITED | WNOHANG | WNOWAIT) == 0)
+	if (g->guard && g->status == PROCESS_GROUP_RUNNING)
 		return true;
-	release(g);
-	return false;
+	if (!g->is_empty)
+		g->is_empty = kill(-g->id, 0) && errno == ESRCH;
+	return !g->is_empty;
 }
 
 /* Wait until the shell has exited or must end, and then end its group. */
@@ -240,25 +374,25 @@ static int supervise(struct process_group *g, const sigset_t *child,
 
 	while (process_group_poll(g)) {
 		const tally_msec now_ms = tally_clock_mono_ms();
-		const bool is_running = !err && g->status == STATUS_NONE;
+		const bool is_running =
+		    !err && g->status == PROCESS_GROUP_RUNNING;
 
 		if (is_running && limit_ms && now_ms - start_ms >= limit_ms) {
 			err = TALLY_ETIMEDOUT;
 		} else if (is_running && interrupted && interrupted(arg)) {
 			err = TALLY_EINTR;
 		} else if (!err && !g->status && may_start_daemon) {
-			release(g);
 			break;
 		} else if (!is_running && !killed_ms) {
-			process_group_signal(g, SIGKILL);
+			(void)kill(-g->id, SIGKILL);
 			killed_ms = now_ms;
 		} else if (!is_running && now_ms - killed_ms > RUN_KILL_MS) {
-			release(g); /* it waits for a frozen file system */
-			break;
+			break; /* it waits for a frozen file system */
 		} else {
 			(void)sigtimedwait(child, NULL, &pause);
 		}
 	}
+	process_group_release(g);
 	return err;
 }
 

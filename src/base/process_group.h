@@ -14,32 +14,39 @@
 #include "base/err.h"
 
 enum { PROCESS_GROUP_NO_EXEC = 127 }; /* exit status, as in sh(1) */
+enum { PROCESS_GROUP_RUNNING = -1 };  /* in place of a status */
 
 struct process_group {
 	pid_t id;    /* also the command's process ID */
-	pid_t guard; /* ends the group if this process dies */
+	pid_t guard; /* 0 once the command and its descendants have ended */
 	int guard_fd;
-	int terminal; /* -1 if there is none */
-	int status;   /* of the command, as from waitpid(2) */
+	int terminal;       /* -1 if there is none */
+	int status;         /* of the command, as from waitpid(2) */
+	bool is_empty;      /* the group; descendants may remain outside it */
+	int interrupted_by; /* SIGINT or SIGQUIT from the terminal, or 0 */
 };
 
-/* Run argv with the signals in "blocked" unblocked. If this process dies, the
- * group receives SIGTERM, and SIGKILL after kill_ms. Unless prepare is NULL,
- * the group's leader calls it with arg before it executes argv. Returns 0 or an
- * errno. */
+/* Run argv with the signals in "blocked", which include SIGCHLD, unblocked. If
+ * this process dies, the command and its descendants receive SIGTERM, and
+ * SIGKILL after kill_ms. Unless prepare is NULL, the group's leader calls it
+ * with arg before it executes argv. Returns an errno, or 0, after which the
+ * caller calls process_group_release. */
 int process_group_start(struct process_group *g, char **argv,
     const sigset_t *blocked, unsigned kill_ms, void (*prepare)(void *arg),
     void *arg);
-/* Send a signal to every process, including those that are stopped. */
+/* Send a signal to the command and its descendants, including those that are
+ * stopped, or have left the group as timeout(1) and setsid(1) do. One that is
+ * being created may be missed, so repeat SIGKILL until g->guard is 0. */
 void process_group_signal(const struct process_group *g, int sig);
-/* Send SIGKILL to every descendant of this process, including those that have
- * left the group, as timeout(1) and setsid(1) do. Does not wait for them. */
-void process_group_kill(const struct process_group *g);
-/* Stop the group and this process, until this one is continued. */
+/* Stop them and this process, until this one is continued. */
 void process_group_suspend(struct process_group *g);
-/* Collect the processes that have ended, and return true if any is left. Call
- * this after SIGCHLD, and now and then, until it returns false. */
+/* Update g, and return true if the command or a process of its group is left.
+ * Call this after SIGCHLD, and now and then. */
 bool process_group_poll(struct process_group *g);
+/* Take the terminal back, and let any remaining descendants run on. */
+void process_group_release(struct process_group *g);
+/* Have no guard wait for the calling process, which must change nothing. */
+void process_group_exempt(void);
 
 /* Run a command line with sh(1), with its output on standard error. What
  * remains of its group is killed when the shell exits, unless it has succeeded

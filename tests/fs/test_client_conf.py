@@ -6,6 +6,7 @@ import ctypes
 import os
 import random
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -304,10 +305,44 @@ def test_commands_that_need_no_key_work_without_it(host):
     run("tally", "restore", "--from", backup, "--data-dir", host.dir / "restored", **context)
 
 
-def test_a_job_does_not_inherit_the_key(host):
-    job = host.expand("tally get who && TALLY_CA={ca} tally -u {alias} get who")
-    result = run("tally", "lock", "job", "--", "sh", "-c", job, status=1, **host.prepare(Case()))
-    assert result.out == "host" and re.search(NO_KEY, result.err)
+JOBS = {
+    **{name: CASES[name] for name in (
+        "host", "socket variable", "socket option", "key variable", "key option",
+        "tenant", "tenant option", "mixed list, own key")},
+    "own file": Case("own", own=OWN),
+    "other cluster": Case("own", host=SHOP, options={
+        "source": "{alias}", "key_file": "../own.key", "ca_file": "../cert.pem"}),
+    "relative sockets": Case("default", host=HOST + "TALLY_TENANT=shop",
+                             options={"source": "absent,../node/sock"}),
+}
+
+
+@pytest.mark.parametrize("name", JOBS)
+def test_a_job_uses_the_settings_of_its_lock(host, name):
+    case = JOBS[name]
+    context = host.prepare(case)
+    locker = host.command("cli", {k: host.expand(v) for k, v in case.options.items()})
+    at = locker.index("get")
+    locker[at:at + 2] = "lock", "job"
+    job = "".join(f"echo who | {shlex.join(map(str, host.command(client, {})))}; echo; "
+                  for client in ["cli", *LIBRARIES])
+    out = run(*locker, "--", "sh", "-ec", f"cd /; HOME=/; {job} env", **context).out
+    assert out.split()[:1 + len(LIBRARIES)] == [case.who] * (1 + len(LIBRARIES))
+    assert not re.search(r"tally_[\w-]{32}", out)
+
+
+@pytest.mark.parametrize("client", ["cli", *LIBRARIES])
+def test_a_job_sends_each_key_only_to_its_own_cluster(host, client):
+    context = host.prepare(Case(env={"TALLY_CA": "{ca}"}))
+
+    def job(options, source):
+        return run("tally", *host.expand(options).split(), "lock", "job", "--",
+                   *host.command(client, {"source": host.expand(source)}), input="who\n",
+                   status=None, **context)
+
+    assert NO_KEY in job("--timeout=60", "{alias}").err
+    assert NO_KEY in job("-k ../own.key", "{alias}").err
+    assert job("-u {alias} -k ../own.key", "{url}").out.strip() == "host"
 
 
 def test_lock_identifies_a_hung_mount_with_the_ca_of_the_file(host, sandbox):

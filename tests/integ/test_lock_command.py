@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import select
 import signal
 import subprocess
 from pathlib import Path
@@ -155,16 +156,69 @@ def has_ended(pid):
         return True
 
 
-@pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP", "SIGKILL"])
-def test_a_signal_ends_the_whole_process_group(sandbox, shared_node, name):
-    holder = start(sandbox, shared_node, name, "--", "sh", "-c",
-                   "sh -c 'echo $$; exec sleep 600'; :")
-    pid = int(holder.stdout.readline())
-    holder.send_signal(signal.Signals[name])
-    holder.wait(DEADLINE_S)
+# Each step prints its process ID, and then the lock's state while it cleans up.
+STEP = """trap 'trap "" TERM HUP INT; tally lock -n $1 true 2>/dev/null; echo $?; exit' TERM HUP INT
+          sleep 600 & echo $$; wait"""
+STEPS = """step='sh step '$TALLY_LOCK
+           $step & timeout 600 $step & setsid -f $step; tally lock $TALLY_LOCK.inner -- $step &
+           setsid -f sh -c 'trap "" TERM HUP INT; echo $$; exec sleep 600'
+           """
+# The rest of the script, the signal for tally, and its exit status.
+ENDINGS = {
+    "SIGTERM": ("wait", signal.SIGTERM, 143),
+    "SIGHUP": ("wait", signal.SIGHUP, 129),
+    "trapped": ("wait", signal.SIGTERM, 0),
+    "failure": ("read line; exit 7", None, 7),
+    "SIGKILL": ("wait", signal.SIGKILL, -9),
+}
+
+
+@pytest.mark.parametrize("name", ENDINGS)
+def test_all_descendants_of_an_unsuccessful_job_end(sandbox, shared_node, name):
+    rest, number, status = ENDINGS[name]
+    sandbox.write("step", STEP)
+    script = f"cd {sandbox.dir}; " + "trap 'exit 0' TERM; " * (status == 0) + STEPS + rest
+    holder = start(sandbox, shared_node, "--lease", 3, name, "--", "sh", "-c", script)
+    pids = [int(holder.stdout.readline()) for _ in range(5)]
+    if number:
+        holder.send_signal(number)
+    holder.stdin.close()
+    assert holder.wait(DEADLINE_S) == status
     if name == "SIGKILL":
-        wait_for(lambda: has_ended(pid), "the command to end")
-    assert has_ended(pid)
+        wait_for(lambda: all(map(has_ended, pids)), "the steps to end")
+    else:
+        assert all(map(has_ended, pids))
+        assert set(holder.stdout.read().split()) == {"1"}
+
+
+def test_a_job_that_fails_at_its_end_leaves_no_daemon(shared_node):
+    result = shared_node.tally("lock", "--lease", 300, "late", "--", "sh", "-c", """
+        setsid -f sh -c 'echo $$; exec sleep 600 >&- 2>&-' | head -1
+        env -u TALLY_URL -u TALLY_KEY tally lock release late --yes >&2""", status=4)
+    assert has_ended(int(result.out))
+
+
+def test_a_failure_spares_the_reader_of_the_output(shared_node):
+    """bash makes it a child of tally, but it is no part of the job."""
+    result = run("bash", "-c", "exec tally lock reader false > >(cat; echo read)", status=1,
+                 env=shared_node.remote_env())
+    assert result.out == "read\n"
+
+
+@pytest.mark.root
+def test_a_process_that_cannot_be_killed_keeps_the_lock(sandbox, shared_node):
+    """Without CAP_KILL, root cannot signal another user's process, as for sudo."""
+    holder = sandbox.spawn(
+        "setpriv", "--bounding-set=-kill", "tally", "lock", "--lease", 2, "sudo", "--",
+        "setsid", "-w", "setpriv", "--reuid=1", "sh", "-c", "echo $$; exec cat",
+        env=shared_node.remote_env(), text=True,
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    pid = int(holder.stdout.readline())
+    holder.terminate()
+    wait_for(lambda: holder.poll() is not None or select.select([holder.stderr], [], [], 0)[0])
+    assert "keeping the lock" in holder.stderr.readline()
+    shared_node.tally("lock", "-n", "sudo", "true", status=1)
+    assert finish(holder)[0] == 143 and has_ended(pid)
 
 
 def test_processes_that_ignore_sigterm_end_before_the_lease_does(sandbox, node):
@@ -193,6 +247,21 @@ def test_the_command_and_then_its_caller_can_use_the_terminal(sandbox, shared_no
                           stderr=terminal, env=shared_node.remote_env())
     os.write(master, b"3\n4\n")
     assert shell.wait(DEADLINE_S) == 7
+
+
+def test_ctrl_c_cancels_a_job_that_has_the_terminal(sandbox, shared_node):
+    master, terminal = pty.openpty()
+    for fd in master, terminal:
+        sandbox.callback(os.close, fd)
+    script = """trap 'exit 0' INT; read a
+                timeout 600 env --default-signal sh -c 'echo $$; exec sleep 600' & wait"""
+    holder = sandbox.spawn("setsid", "--ctty", "env", "--default-signal", "tally", "lock", "ctrl-c",
+                           "--", "sh", "-c", script, stdin=terminal, stdout=subprocess.PIPE,
+                           env=shared_node.remote_env())
+    os.write(master, b"\n")
+    pid = int(holder.stdout.readline())
+    os.write(master, b"\x03")
+    assert holder.wait(DEADLINE_S) == 0 and has_ended(pid)
 
 
 def acquire(node, key, **arguments):

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The lock command: run a program while holding a lock, renewing the lease and
  * terminating the program if the lock is lost. The lock is held until every
- * process in the program's process group has ended.
+ * process in the program's process group has ended. Unless the job has
+ * succeeded, its other descendants must have ended too.
  *
  * The daemon starts a lease no earlier than this process sent its renewal.
  * Counted from that moment, the program receives SIGTERM after 8/10 of the
@@ -33,12 +34,15 @@ enum {
 	LOCK_CALL_MS = 2000,
 	LOCK_TIMEOUT_S = 10, /* without --timeout */
 	LOCK_RETRY_MS = 200,
-	LOCK_KILL_MS = 5000,  /* from SIGTERM to SIGKILL if tally dies */
+	LOCK_LINGER_MS = 500, /* lets tee(1) store a failed job's last output */
+	LOCK_KILL_MS = 5000,  /* from SIGTERM to SIGKILL, at most */
 	LOCK_RENEWALS = 3,    /* per lease period */
 	LOCK_SAFETY = 10,     /* each margin is 1/10 of the lease */
 	LOCK_POLL_MS = 250,   /* not every process of the group sends SIGCHLD */
 	LOCK_BY_SIGNAL = 128, /* plus the signal number, as in sh(1) */
 };
+
+static const tally_msec LOCK_NEVER = INT64_MAX;
 
 struct lock_run {
 	struct cli *c;
@@ -56,8 +60,11 @@ struct lock_run {
 	struct mounts mounts;
 	bool has_started; /* the command; until then, a loss is harmless */
 	bool lost;
-	bool must_close;    /* the session is lost, but may still exist */
-	tally_msec kill_at; /* when to send SIGKILL after losing the lock */
+	bool must_close;  /* the session is lost, but may still exist */
+	int cancelled_by; /* a signal that the job has received, or 0 */
+	/* The steps that end the job, each LOCK_NEVER unless it is pending. */
+	tally_msec term_at;
+	tally_msec kill_at;
 };
 
 static volatile sig_atomic_t lock_signal; /* signal received while waiting */
@@ -394,21 +401,31 @@ static int lock_get(struct lock_run *r)
 
 static void lock_export(const struct lock_run *r)
 {
+	const char *const *given = r->c->given;
 	char number[24], fence[LOCK_FENCE_LEN];
 
 	(void)snprintf(number, sizeof(number), "%" PRIu64, r->fence);
 	(void)setenv("TALLY_LOCK", r->name, 1);
 	(void)setenv("TALLY_LOCK_FENCE", number, 1);
 	(void)setenv("TALLY_FENCE", lock_fence(r, fence), 1);
-	/* The fence is valid only in the lock's tenant. */
-	if (r->c->given[CLI_TENANT])
-		(void)setenv("TALLY_TENANT", r->c->given[CLI_TENANT], 1);
+	tally_settings_export(&r->c->settings,
+	    &(struct tally_opts){
+		.source = given[CLI_URL] ? given[CLI_URL] : given[CLI_SOCKET],
+		.key_file = given[CLI_KEY],
+		.tenant = given[CLI_TENANT]});
+}
+
+/* If this process dies, two thirds of the lease are left. */
+static tally_msec lock_grace_ms(const struct lock_run *r)
+{
+	return MIN(LOCK_KILL_MS, r->lease_ms / LOCK_RENEWALS);
 }
 
 /* Sleep until the next timer or signal. */
 static void lock_sleep(struct lock_run *r)
 {
-	tally_msec until = r->lost ? r->kill_at : r->renew;
+	tally_msec until =
+	    MIN(MIN(r->term_at, r->kill_at), r->lost ? LOCK_NEVER : r->renew);
 	tally_msec ms = MIN(until - tally_clock_mono_ms(), LOCK_POLL_MS);
 	struct timespec t = {0};
 	int sig;
@@ -418,30 +435,89 @@ static void lock_sleep(struct lock_run *r)
 	t.tv_sec = ms / MS_PER_S;
 	t.tv_nsec = (ms % MS_PER_S) * NS_PER_MS;
 	sig = sigtimedwait(&r->signals, NULL, &t);
-	if (sig == SIGTSTP)
+	if (sig == SIGTSTP) {
 		process_group_suspend(&r->group);
-	else if (sig > 0 && sig != SIGCHLD)
+	} else if (sig > 0 && sig != SIGCHLD) {
 		process_group_signal(&r->group, sig);
+		if (sig != SIGWINCH)
+			r->cancelled_by = sig;
+	}
 }
 
-static void lock_supervise(struct lock_run *r)
+/* Keep the lock for one period of sleep. */
+static void lock_keep(struct lock_run *r)
 {
-	tally_msec now = tally_clock_mono_ms();
+	lock_sleep(r);
+	if (!r->lost && tally_clock_mono_ms() >= r->renew)
+		(void)lock_renew(r);
+}
 
-	if (r->lost) {
-		if (now >= r->kill_at) {
-			process_group_kill(&r->group);
-			r->kill_at = now + LOCK_POLL_MS;
-		}
-		return;
+/* Wait until the job has succeeded, which returns true, or has to be ended. */
+static bool lock_await_job(struct lock_run *r)
+{
+	const struct process_group *g = &r->group;
+
+	for (; !r->lost; lock_keep(r)) {
+		const bool has_group = process_group_poll(&r->group);
+
+		if (g->interrupted_by && !r->cancelled_by)
+			r->cancelled_by = g->interrupted_by;
+		/* The command decides what a signal means while it runs. */
+		if (has_group && g->status == PROCESS_GROUP_RUNNING)
+			continue;
+		if (g->status || r->cancelled_by)
+			return false;
+		if (!has_group)
+			return true;
 	}
-	if (now < r->renew)
-		return;
-	(void)lock_renew(r);
-	if (r->lost) {
+	return false;
+}
+
+/* Send the signals that are due. */
+static void lock_signal_job(struct lock_run *r, tally_msec now)
+{
+	if (now >= r->term_at) {
 		process_group_signal(&r->group, SIGTERM);
-		r->kill_at =
-		    MIN(tally_clock_mono_ms(), r->until) + lock_margin_ms(r);
+		r->term_at = LOCK_NEVER;
+	}
+	if (now >= r->kill_at) {
+		process_group_signal(&r->group, SIGKILL);
+		r->kill_at = now + LOCK_POLL_MS;
+	}
+}
+
+/* End the command and its descendants, and wait for them however long it takes.
+ * While the lock is held, the group has unlimited time to clean up. */
+static void lock_end_job(struct lock_run *r)
+{
+	const tally_msec grace_ms = lock_grace_ms(r);
+	const tally_msec pause_ms = r->cancelled_by ? grace_ms : LOCK_LINGER_MS;
+	tally_msec now = tally_clock_mono_ms();
+	tally_msec warn_at = now + pause_ms + 2 * grace_ms;
+	bool was_lost = false;
+
+	/* Many programs take a second signal as an order not to clean up. */
+	if (r->cancelled_by != SIGTERM)
+		r->term_at = now + pause_ms;
+	for (; process_group_poll(&r->group) || r->group.guard; lock_keep(r)) {
+		now = tally_clock_mono_ms();
+		if (r->lost && !was_lost) {
+			was_lost = true;
+			r->term_at = now;
+			r->kill_at = MIN(now, r->until) + lock_margin_ms(r);
+		}
+		if (r->group.is_empty && r->kill_at == LOCK_NEVER)
+			r->kill_at =
+			    (r->term_at == LOCK_NEVER ? now : r->term_at) +
+			    grace_ms;
+		lock_signal_job(r, now);
+		if (now < warn_at)
+			continue;
+		warn_at = LOCK_NEVER;
+		(void)fprintf(stderr,
+		    "tally: %s: %s until the job's remaining processes have ended; `pstree -p %d` lists them\n",
+		    r->name, r->lost ? "waiting" : "keeping the lock",
+		    (int)getpid());
 	}
 }
 
@@ -456,7 +532,7 @@ static bool lock_confirm(struct lock_run *r)
 	return !r->lost;
 }
 
-/* Return the exit status for a command that has ended by itself. */
+/* Return the exit status for a command that has ended. */
 static int lock_finish(struct lock_run *r)
 {
 	const int status = r->group.status;
@@ -487,7 +563,7 @@ static void on_prepare(void *arg)
 
 static int lock_command(struct lock_run *r)
 {
-	int error;
+	int error, status;
 
 	(void)fflush(stdout);
 	lock_signal = 0;
@@ -496,22 +572,20 @@ static int lock_command(struct lock_run *r)
 	r->mounts.session = r->session;
 	tally_tenant_name(r->c->t, r->mounts.tenant, sizeof(r->mounts.tenant));
 	r->has_started = true;
-	/* If this process dies, two thirds of the lease are left. */
+	r->term_at = r->kill_at = LOCK_NEVER;
 	error = process_group_start(&r->group, r->c->tail, &r->signals,
-	    (unsigned)MIN(LOCK_KILL_MS, r->lease_ms / LOCK_RENEWALS),
-	    on_prepare, r);
+	    (unsigned)lock_grace_ms(r), on_prepare, r);
 	if (error)
 		return cli_fail(
 		    r->c, r->c->tail[0], TALLY_ENOMEM, strerror(error));
-	while (process_group_poll(&r->group)) {
-		lock_supervise(r);
-		lock_sleep(r);
-	}
-	if (r->lost) {
-		process_group_kill(&r->group);
-		return CLI_UNKNOWN;
-	}
-	return lock_finish(r);
+	if (!lock_await_job(r))
+		lock_end_job(r);
+	status = r->lost ? CLI_UNKNOWN : lock_finish(r);
+	/* The job can still fail after its command has succeeded. */
+	if (status != CLI_DONE)
+		lock_end_job(r);
+	process_group_release(&r->group);
+	return status;
 }
 
 static void lock_catch(struct lock_run *r)

@@ -25,6 +25,7 @@
 #include "base/file.h"
 #include "base/libc.h"
 #include "base/mem.h"
+#include "base/process_group.h"
 #include "client/settings.h"
 
 enum {
@@ -121,6 +122,7 @@ static _Noreturn void query_main(
 	struct query_result result = {0};
 
 	(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+	process_group_exempt();
 	/* A reader of the output of tally must not wait for this process. */
 	(void)dup2(fd, MOUNTS_RESULT_FD);
 	closefrom(MOUNTS_RESULT_FD + 1);
