@@ -8,6 +8,7 @@ import functools
 import os
 import re
 import select
+import signal
 import subprocess
 from collections import namedtuple
 
@@ -50,6 +51,14 @@ class Shell:
             output = self.process.communicate(timeout=DEADLINE_S)[0]
             if self.process.returncode and not kind:
                 raise self._failure(output)
+
+    def cancel(self):
+        """Send SIGTERM to the locker, which must then report that the shell has died of it."""
+        self.process.terminate()
+        self.process.wait(DEADLINE_S)
+        output = self.process.communicate(timeout=DEADLINE_S)[0]
+        if self.process.returncode != 128 + signal.SIGTERM:
+            raise self._failure(output)
 
     def _failure(self, output):
         return Failed(f"{self.process.args[0]} exited with status {self.process.returncode}: "

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""All kinds of lock keep one contract, also against each other and while nodes pause and die.
-TEST_SEED selects another run, and TEST_SECONDS lengthens it. A seed repeats the workers' jobs and
-the faults, but not their timing.
+"""All kinds of lock keep one contract, also against each other, and while nodes pause, die or lose
+packets. TEST_SEED selects another run, and TEST_SECONDS lengthens it. A seed repeats the workers'
+jobs and the faults, but not their timing.
 
 Each job draws a lock, a way to take it, a key and a route to the data. It increments a counter and
 changes another file. It may also *displace* the lock file: replace it, remove it, or rename its
 directory. As on a local disk, a flock of the new file then succeeds. So where flock is in use, a
 job displaces the file only after its other work, and a job that finds that flock has given it a
-displaced file holds that lock without touching the data.
+displaced file holds that lock without touching the data. Some jobs of `tally lock` are cancelled
+during a last step, which has left their process group and is slow to stop.
 
 The jobs of lock_descriptors.py run beside them, with each kind of client."""
 import contextlib
@@ -30,9 +31,10 @@ from tallytest import DEADLINE_S, FULL, require, run, seed, wait_for
 from tallytest.conditions import CLIENTS, FORCED_WAITS, NODES, STORES, deal
 from tallytest.files import fork, join
 from tallytest.mount import Mount
+from tallytest.namespace import dropped_packets, unshare_network
 
 SECONDS = float(os.environ.get("TEST_SECONDS") or (60 if FULL else 0))
-ROUND_S = 3
+ROUND_S = 2.5
 WORKERS = 8
 SPACES = ["keys", "cache", "blobs"]
 LIBRARIES = {"python": Python}
@@ -43,6 +45,8 @@ ROUTES = ["mount"] * 4 + ["cli", *LIBRARIES]
 INITIAL = {"counter": "0", "note": "first", "a/file": "here", "b/file": None}
 CHANGES = ["write", "replace", "empty", "remove", "rename directory"]
 DISPLACEMENTS = ["replace lock", "remove lock", "move parent"]
+CANCELLED_STEPS = ["timeout 60", "setsid"]
+STEP = """sh -c 'trap "sleep 0.1; exit" TERM; sleep 60 & echo $$; wait' """
 
 Lock = namedtuple("Lock", "name space kinds displacements")
 LOCKS = [
@@ -141,6 +145,9 @@ class Job:
         self.change = rng.choice(CHANGES)
         self.displacement = rng.choice(lock.displacements) if rng.random() < 0.3 else None
         self.linger_s = rng.uniform(0, 0.05)
+        is_cancelled = self.kind == "tally lock" and rng.random() < 0.2
+        self.step = rng.choice(CANCELLED_STEPS) if is_cancelled else None
+        self.step_pid, self.survivors = None, []
         self.began = self.entered = self.left = self.ended = self.inode = self.error = None
         self.accesses = []
 
@@ -154,7 +161,7 @@ class Job:
         features = [self.kind, self.flock_view.mount.name if self.kind == "flock" else self.key]
         if self.accesses:
             route = self.view.mount.name if self.route == "mount" else self.route
-            features += [self.space, f"via {route}", self.change, self.displacement]
+            features += [self.space, f"via {route}", self.change, self.displacement, self.step]
         return list(filter(None, features))
 
     def run(self):
@@ -163,15 +170,28 @@ class Job:
             with contextlib.ExitStack() as stack:
                 shell, held = self.take_lock(stack)
                 self.entered = now()
+                if self.kind != "flock":
+                    self.find_survivors()
                 if self.kind != "flock" or self.has_current_file(shell):
                     self.work(self.open_route(stack, shell, held))
                 else:
                     time.sleep(self.linger_s)
                 self.left = now()
+                if self.step:
+                    self.cancel(shell)
         except (Failed, tallyfs.Error) as error:
             self.error = f"{type(error).__name__}: {error}"
         self.ended = now()
         return self
+
+    def cancel(self, shell):
+        self.step_pid = int(shell.run(f"({self.step} {STEP} 2>/dev/null &) | head -1"))
+        self.round.cancelled.append(self)
+        shell.cancel()
+
+    def find_survivors(self):
+        self.survivors = [job for job in self.round.cancelled
+                          if job.file == self.file and os.path.exists(f"/proc/{job.step_pid}")]
 
     def take_lock(self, stack):
         """Return a shell, and the library's lock object if there is one."""
@@ -277,6 +297,7 @@ class Round:
             self.nodes = site.cluster.others(self.laggard)
             self.views = [view for view in site.views if view.mount.node is self.laggard]
         self.jobs, self.faults, self.initial, self.final = [], [], {}, {}
+        self.cancelled = []
         self.is_over, self.is_lagging = threading.Event(), threading.Event()
         for name, lock_space in sorted({(lock.name, lock.space) for lock in self.locks}):
             for space in self.spaces:
@@ -342,15 +363,21 @@ class Round:
             self.is_lagging.set()
 
     def interrupt(self, node, seconds):
-        began = now()
-        if self.fault == "kill":
+        began, what = now(), f"{self.fault} {node.name}"
+        if self.fault == "drop":
+            directions = self.rng.choice([["to_ports"], ["from_ports"], ["to_ports", "from_ports"]])
+            ports = [node.port, node.peer.split(":")[1]][:self.rng.randint(1, 2)]
+            what += f" {directions} {ports}"
+            with dropped_packets(**dict.fromkeys(directions, ports)):
+                time.sleep(seconds)
+        elif self.fault == "kill":
             node.kill()
             time.sleep(seconds)
             node.start()
         else:
             with node.paused():
                 time.sleep(seconds)
-        self.faults.append(Fault(began, now(), f"{self.fault} {node.name}"))
+        self.faults.append(Fault(began, now(), what))
 
     # --- The oracle. Each check yields a kind of violation, and then its details.
 
@@ -366,6 +393,11 @@ class Round:
             if job.inode is None and "flock" in job.lock.kinds:
                 yield "a locked name had no file", job
             holders.append(job)
+
+    def survivors(self):
+        for job in self.jobs:
+            for other in job.survivors:
+                yield "a cancelled job ran on without its lock", other, job
 
     def wrong_reads(self):
         """A file has the value of the last successful job, or of a failed one since."""
@@ -408,8 +440,8 @@ class Round:
                 yield f"a job under {job.kind} failed without a fault", job
 
     def violations(self):
-        return itertools.chain(self.overlaps(), self.wrong_reads(), self.wrong_counts(),
-                               self.unexplained_failures())
+        return itertools.chain(self.overlaps(), self.survivors(), self.wrong_reads(),
+                               self.wrong_counts(), self.unexplained_failures())
 
 
 def report(rounds):
@@ -430,11 +462,14 @@ def test_jobs_under_all_kinds_of_lock_count_once_and_do_not_overlap(sandbox):
     the_seed = seed()
     drawn, = deal(random.Random(the_seed), 1, role=NODES, store=STORES, forced_waits=FORCED_WAITS)
     print(drawn)
-    site = Site(sandbox, **drawn)
     faults = [None, None if drawn["role"] == "alone" else "lag", "pause", "kill"]
+    with contextlib.suppress(pytest.skip.Exception):  # the rest needs neither root nor nft
+        unshare_network()
+        faults.append("drop")
+    site = Site(sandbox, **drawn)
     mounts = [view.mount.name for view in site.views]
     wanted = {"flock", *BY_NAME, *site.keys, *mounts, *SPACES, *CHANGES, *DISPLACEMENTS,
-              *(f"via {route}" for route in [*mounts, "cli", *LIBRARIES])}
+              *CANCELLED_STEPS, *(f"via {route}" for route in [*mounts, "cli", *LIBRARIES])}
     successes, numbers, end = Counter(), itertools.count(1), now() + SECONDS
     while (missing := wanted - set(successes)) or now() < end:
         assert now() < end + DEADLINE_S, f"no job has succeeded with {missing}"
