@@ -1119,31 +1119,6 @@ void remote_record_role(
 	(void)pthread_mutex_unlock(&r->lock);
 }
 
-int remote_check_reader(struct remote *r, struct caller *c)
-{
-	struct tally_request call = {
-	    .method = "GET", .target = remote_route("ping"), .is_read = true};
-	const tally_msec now_ms = tally_clock_mono_ms();
-	struct tally_response a;
-	struct caller user;
-	int err;
-
-	if (remote_had_role(r, c->uid, REMOTE_READER))
-		return 0;
-	user = *c;
-	user.identity = CALLER_USER;
-	remote_answer_init(&a);
-	err = remote_run(r, &user, &call, &a);
-	tally_response_fini(&a);
-	/* An ordinary user's mount may not name others. It reads as itself. */
-	if (err && (err != TALLY_EPERM || remote_has_key(r))) {
-		c->msg = user.msg;
-		return err;
-	}
-	remote_record_role(r, c->uid, REMOTE_READER, now_ms);
-	return 0;
-}
-
 size_t remote_max_value(struct remote *r)
 {
 	return r->max_value;

@@ -191,8 +191,4 @@ struct remote_space {
 /* Get the last known usage, and have it updated in the background. */
 void remote_space(struct remote *r, struct remote_space *out);
 
-/* Check with the daemon that the role of c's user permits reads, and return
- * TALLY_EAUTH if it does not. A success is remembered for one second. */
-int remote_check_reader(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
-
 #endif

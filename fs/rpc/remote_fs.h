@@ -213,6 +213,9 @@ int remote_commit(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct remote_commit *m,
     struct tally_attr *out) TALLY_MUST_CHECK;
 
+/* Check with the daemon that the role of c's user permits reads, and return
+ * TALLY_EAUTH if it does not. A success is remembered for one second. */
+int remote_check_reader(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
 /* Ask the daemon for the role of c's user. Returns TALLY_EPERM unless that role
  * permits writes. A success is reused for a second. */
 int remote_check_writer(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
