@@ -142,6 +142,7 @@ dist_check_SCRIPTS += \
 	tests/integ/secrets.sh \
 	tests/integ/root_links.sh \
 	tests/integ/start.sh \
+	tests/integ/test_abandoned_writes.py \
 	tests/integ/test_stop.py \
 	tests/integ/test_tcp.py \
 	tests/integ/test_three_years.py \

@@ -252,11 +252,22 @@ static void conn_next(struct http_conn *c)
 		http_conn_move(c, HTTP_CONN_IDLE);
 }
 
+/* A request remains readable after its client has reset the connection. If this
+ * node was paused meanwhile, it could replace a later write. */
+static bool conn_has_abandoned_write(const struct http_conn *c)
+{
+	if (c->req->method == HTTP_M_GET || c->req->method == HTTP_M_HEAD)
+		return false;
+	return http_conn_poll(c, 0) & (POLLHUP | POLLERR);
+}
+
 /* Pass a complete request to the handler. */
 static void conn_deliver(struct http_conn *c)
 {
 	http_conn_move(c, HTTP_CONN_WAIT);
-	if (c->req->response == HTTP_RESPONSE_NONE)
+	if (conn_has_abandoned_write(c))
+		http_conn_close(c);
+	else if (c->req->response == HTTP_RESPONSE_NONE)
 		conn_call_request(c);
 	if (c->state == HTTP_CONN_WAIT)
 		conn_next(c);

@@ -81,6 +81,15 @@ static void sock_tune(int fd)
 		    &opts[i].value, sizeof(opts[i].value));
 }
 
+/* A forwarded write must not be retransmitted once its caller has lost the
+ * connection, or has crashed. */
+static void sock_reset_on_close(int fd)
+{
+	static const struct linger reset = {.l_onoff = 1};
+
+	(void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+}
+
 /* Format the numeric host, unwrapping IPv4-mapped addresses. */
 static void sock_name(const struct sockaddr_storage *a, socklen_t len,
     char out[TRANSPORT_FROM_MAX])
@@ -359,6 +368,8 @@ void transport_dial_next(struct transport_conn *c)
 	}
 	sock_name(a, dial_addr_len(a), c->from);
 	sock_tune(fd);
+	if (c->channel != CHANNEL_RAFT)
+		sock_reset_on_close(fd);
 	transport_conn_take(c, fd);
 	if (c->state == TRANSPORT_RESOLVE)
 		transport_conn_move(c, TRANSPORT_CONNECT);

@@ -351,6 +351,19 @@ static int conn_broke(struct tally_conn *c, const struct tally_wait *w,
 	return err;
 }
 
+/* After an ordinary close(2), the kernel would go on retransmitting a request,
+ * which could then replace a later write. This takes effect on any close, also
+ * if the process is killed. An idle connection is closed in order, because
+ * proxies count resets as failures. */
+static void conn_reset_on_close(const struct tally_conn *c, bool resets)
+{
+	const struct linger linger = {.l_onoff = resets};
+
+	if (c->source->host)
+		(void)setsockopt(
+		    c->fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+}
+
 int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
     struct tally_bytes body, struct tally_wait *w, struct tally_parse *ps)
 {
@@ -366,6 +379,7 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 	c->segments = 0;
 	c->sample_ns = tally_clock_mono_ns() + CONN_SAMPLE_NS;
 	w->conn = c;
+	conn_reset_on_close(c, true);
 	err = conn_send(c, iov, w);
 	while (!err && !ps->complete) {
 		size_t n = 0;
@@ -390,5 +404,7 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 	}
 	if (!c->sent)
 		ps->keep_alive = false;
+	else if (!err)
+		conn_reset_on_close(c, false);
 	return err;
 }

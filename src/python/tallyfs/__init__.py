@@ -32,6 +32,7 @@ import re
 import select
 import socket
 import ssl
+import struct
 import threading
 import time
 import weakref
@@ -685,10 +686,16 @@ class _Connection:
         except ValueError:
             raise ConnectionError("the response is not valid HTTP") from None
 
+    def reset_on_close(self, resets: bool) -> None:
+        """Keep the kernel from delivering an abandoned request, even if the process is killed."""
+        if self.node.scheme:
+            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+
     def exchange(self, request: bytes) -> None:
         """Send a request, and receive the status and headers of its response."""
         rest = memoryview(request)
         self.status, self.is_upload = 0, len(request) >= _UPLOAD_BYTES
+        self.reset_on_close(True)
         # A node may refuse a large body, and close the connection without reading it.
         with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
             while rest:
@@ -952,6 +959,7 @@ class _Cluster:
             if request.is_stream and status == 200:
                 return _Response(status, headers, b"", connection)
             body = b"".join(connection.parts())
+            connection.reset_on_close(False)
         except BaseException as cause:
             if not request.is_too_large(cause):
                 request.may_be_applied = request.is_write
