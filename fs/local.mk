@@ -115,6 +115,8 @@ libfs_a_SOURCES = \
 	fs/util/read_plan.h \
 	fs/util/shared_buf.c \
 	fs/util/shared_buf.h \
+	fs/util/signals.c \
+	fs/util/signals.h \
 	fs/util/tree.c \
 	fs/util/tree.h \
 	fs/virtual/ctl.c \

@@ -263,6 +263,8 @@ bool attr_cache_was_current(struct fs *fs, struct inode *n,
 	struct remote_at at;
 	uint64_t seen;
 
+	if (fs->owed_barrier) /* its revision is not known yet */
+		return false;
 	inode_lock(n);
 	seen = attr_is_same_version(attr, &n->attr.last) ? n->attr.seen.revision
 							 : 0;

@@ -11,6 +11,7 @@
 #include "fs/core/kernel_attr.h"
 #include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
+#include "fs/util/invalidation_map.h"
 
 enum { INTERRUPT_POLL_MS = 50 };
 
@@ -137,9 +138,11 @@ struct barrier_file *barrier_select_files(
 	return files;
 }
 
-static bool may_be_protected(const struct handle *h, const void *uid)
+static bool may_be_protected(const struct handle *h, const void *arg)
 {
-	if (h->uid != *(const uint32_t *)uid && h->uid != 0)
+	const uint32_t uid = *(const uint32_t *)arg;
+
+	if (uid != BARRIER_ANY_USER && h->uid != uid && h->uid != 0)
 		return false;
 	return !handle_reads_old_generation(h);
 }
@@ -164,4 +167,56 @@ int barrier_sync(struct fs *fs, struct caller *c)
 	barrier_pass(fs, SPACE_KEYS, remote_seen_revision(fs->remote));
 	remote_changed(fs->remote); /* for the generated files */
 	return 0;
+}
+
+/* A node that responds without a quorum does not count, because its local reads
+ * are of use to other programs. */
+static bool serves_no_local_reads(void *arg)
+{
+	struct fs *fs = arg;
+
+	return fs->owed_barrier || !remote_is_reachable(fs->remote);
+}
+
+static void end_loan(struct inode *n, void *fs)
+{
+	(void)kernel_attr_recall(fs, n);
+}
+
+static void owe(struct fs *fs)
+{
+	struct barrier *b = fs->barrier;
+
+	(void)pthread_mutex_lock(&b->lock);
+	fs->owed_barrier = fs->grants + 1;
+	fs->grants++;
+	(void)pthread_mutex_unlock(&b->lock);
+	/* A feed may not have noticed the outage yet. */
+	for (unsigned space = 0; space < SPACES; space++) {
+		if (fs->cache[space])
+			invalidation_map_end(fs->cache[space]);
+	}
+	inode_each(fs->inodes, end_loan, fs);
+	remote_changed(fs->remote);
+}
+
+int barrier_sync_or_owe(struct fs *fs, struct caller *c, bool *out_is_owed)
+{
+	struct caller impatient = {.identity = c->identity,
+	    .uid = c->uid,
+	    .gid = c->gid,
+	    .interrupted = serves_no_local_reads,
+	    .arg = fs};
+	const int err = barrier_sync(fs, &impatient);
+
+	if (err == TALLY_EINTR)
+		*out_is_owed = !remote_is_stopping(fs->remote);
+	else
+		*out_is_owed = err == TALLY_EAGAIN && serves_no_local_reads(fs);
+	if (*out_is_owed) {
+		owe(fs);
+		return 0;
+	}
+	c->msg = impatient.msg;
+	return err;
 }

@@ -11,6 +11,11 @@
  *   The kernel must request its attributes again, and drops its pages if they
  *   differ (kernel_attr.h).
  *
+ * A mount that reaches no node *owes* the barrier of `tally lock` instead. It
+ * drops its caches, and all its reads are linearizable until it has passed one.
+ * Whatever it serves meanwhile is therefore newer than the lock, even if its
+ * node returns with an old state.
+ *
  * A close that stores a truncation is a barrier too. The kernel reports the
  * last close only with RELEASE, for which close(2) does not wait. It does queue
  * that request before any later one, so those wait until the handle is freed.
@@ -44,6 +49,7 @@ struct barrier_file *barrier_select_files(
 /* The same for the files that a lock of this user may protect: those that it or
  * root has opened, unless the descriptor keeps replaced content. */
 struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid);
+#define BARRIER_ANY_USER UINT32_MAX
 
 /* Record that RELEASE has arrived for h, before the next request is read. */
 void barrier_begin_close(struct barrier *b, struct handle *h);
@@ -57,5 +63,9 @@ void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision);
 /* The same for every change that the cluster has acknowledged to any client.
  * Returns TALLY_EAGAIN without a quorum, or another error of remote.h. */
 int barrier_sync(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
+/* The same, but if no node responds, or a barrier is owed already, owe this one
+ * and return 0 without waiting out the outage. */
+int barrier_sync_or_owe(
+    struct fs *fs, struct caller *c, bool *out_is_owed) TALLY_MUST_CHECK;
 
 #endif

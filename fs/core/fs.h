@@ -67,6 +67,7 @@ struct fs {
 	bool is_read_only;
 	_Atomic uint64_t grants;           /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
+	_Atomic uint64_t owed_barrier;     /* its number; 0 = none */
 	_Atomic tally_msec unlimited_ms;   /* when blobs last had no quota */
 	_Atomic bool is_writer;     /* its own role is known to allow writes */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */

@@ -21,6 +21,7 @@
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
+#include "fs/util/signals.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/ctl_file.h"
 #include "fs/virtual/log_file.h"
@@ -99,6 +100,16 @@ static bool on_is_signalled(void *arg)
 	return fuse_req_interrupted(arg) || is_exiting();
 }
 
+/* The kernel reports only the first signal of a request, but all of them remain
+ * pending until the reply. */
+static bool on_must_stop(void *arg)
+{
+	if (is_exiting())
+		return true;
+	return fuse_req_interrupted(arg) &&
+	       !signals_are_harmless(fuse_req_ctx(arg)->pid);
+}
+
 static void begin(struct ops_call *o, fuse_req_t req)
 {
 	const struct fuse_ctx *ctx = fuse_req_ctx(req);
@@ -112,6 +123,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.request = supervisor_request(),
 		.interrupted = on_is_interrupted,
 		.signalled = on_is_signalled,
+		.must_stop = on_must_stop,
 		.arg = req}};
 	remote_make_patient(o->fs->remote, &o->c);
 	o->c.corrections = inode_corrections(o->fs->inodes);

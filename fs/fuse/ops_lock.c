@@ -85,6 +85,31 @@ int ops_lock_barrier(struct ops_call *o, struct handle *h)
 	return err;
 }
 
+int ops_lock_job_barrier(struct ops_call *o)
+{
+	bool is_owed;
+	const int err = barrier_sync_or_owe(o->fs, &o->c, &is_owed);
+
+	if (!err && !is_owed)
+		ops_refresh_files(o->fs, o->c.uid, o->c.gid, NULL);
+	return err;
+}
+
+void ops_lock_pass_owed(struct ops_call *o)
+{
+	uint64_t owed = o->fs->owed_barrier;
+	struct caller quick;
+
+	if (!owed || !remote_is_prompt(o->fs->remote))
+		return;
+	quick = o->c;
+	quick.no_wait = true;
+	if (barrier_sync(o->fs, &quick))
+		return;
+	ops_refresh_all_files(o->fs);
+	(void)atomic_compare_exchange_strong(&o->fs->owed_barrier, &owed, 0);
+}
+
 /* --- replies */
 
 /* Programs expect only the errors of flock(2) and fcntl(2). */

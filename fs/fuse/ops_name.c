@@ -84,6 +84,8 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	err = ops_inode(&o, parent, &dir);
 	if (!err && strlen(name) > TALLY_NAME_MAX)
 		err = TALLY_ENAMETOOLONG;
+	if (!err && dir->space != SPACE_VIRTUAL)
+		ops_lock_pass_owed(&o);
 	if (!err)
 		err = dir->ops->lookup(o.fs, &o.c, dir, name, &n);
 	o.c.by_number = true; /* as lookups always are */
@@ -506,7 +508,7 @@ static int query_xattr(struct ops_call *o, fuse_ino_t id, struct xattr_query *q)
 	if (q->name && ops_job_is_query(q->name))
 		return ops_job_query(o, q->name, &q->value);
 	if (q->name && strcmp(q->name, TALLY_MOUNT_BARRIER) == 0)
-		return ops_lock_barrier(o, NULL);
+		return ops_lock_job_barrier(o);
 	if (q->name && strcmp(q->name, TALLY_MOUNT_CLUSTER) == 0) {
 		remote_cluster_id(o->fs->remote, &q->value);
 		return q->value.err;

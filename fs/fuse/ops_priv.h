@@ -119,6 +119,8 @@ int ops_write_file(struct ops_call *o, struct handle *h,
  * Call it without locks. Logs a warning and returns after REMOTE_AWAY_MS. */
 void ops_refresh_files(
     struct fs *fs, uint32_t uid, uint32_t gid, struct handle *h);
+/* The same for the open files of all users. */
+void ops_refresh_all_files(struct fs *fs);
 /* The same for a file's other views and siblings, after a change through this
  * view of n. */
 void ops_refresh_siblings(struct ops_call *o, struct inode *n, unsigned view);
@@ -139,5 +141,11 @@ int ops_lock_flush(struct ops_call *o, struct handle *h, uint64_t owner);
 void ops_lock_release(struct ops_call *o, struct handle *h);
 /* Show every earlier change, as locking h would. h may be NULL. */
 int ops_lock_barrier(struct ops_call *o, struct handle *h) TALLY_MUST_CHECK;
+/* The same for `tally lock`, whose barrier may be owed (core/barrier.h). */
+int ops_lock_job_barrier(struct ops_call *o) TALLY_MUST_CHECK;
+/* Try to pass an owed barrier. This is for LOOKUP, since a request about an
+ * open file would block the refresh of that file, or have its reply cancelled.
+ */
+void ops_lock_pass_owed(struct ops_call *o);
 
 #endif

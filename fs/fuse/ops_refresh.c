@@ -71,11 +71,27 @@ static void refresh_other_file(
 	kernel_attr_refresh_other(r->fs, &c, f->inode);
 }
 
+static void refresh_other_files(
+    struct refresh *r, uint32_t uid, uint64_t revision)
+{
+	struct barrier_file *files = barrier_list_files(r->fs, uid);
+
+	for (const struct barrier_file *f = files; f->inode; f++) {
+		if (!on_is_late(r))
+			refresh_other_file(r, f, revision);
+		inode_put(r->fs->inodes, f->inode);
+	}
+	free(files);
+	if (tally_clock_mono_ms() >= r->until_ms)
+		tally_log(TALLY_LOG_WARN,
+		    "timed out updating open files after a lock",
+		    F_U64("uid", r->caller.uid), F_END);
+}
+
 void ops_refresh_files(
     struct fs *fs, uint32_t uid, uint32_t gid, struct handle *h)
 {
 	const uint64_t revision = fs->granted_revision;
-	struct barrier_file *files;
 	struct refresh r;
 
 	refresh_init(&r, fs, uid, gid);
@@ -87,17 +103,15 @@ void ops_refresh_files(
 		h->inode->ops->refresh(fs, &c, h);
 		kernel_attr_refresh(fs, &c, h->inode);
 	}
-	files = barrier_list_files(fs, uid);
-	for (const struct barrier_file *f = files; f->inode; f++) {
-		if (!on_is_late(&r))
-			refresh_other_file(&r, f, revision);
-		inode_put(fs->inodes, f->inode);
-	}
-	free(files);
-	if (tally_clock_mono_ms() >= r.until_ms)
-		tally_log(TALLY_LOG_WARN,
-		    "timed out updating open files after a lock",
-		    F_U64("uid", uid), F_END);
+	refresh_other_files(&r, uid, revision);
+}
+
+void ops_refresh_all_files(struct fs *fs)
+{
+	struct refresh r;
+
+	refresh_init(&r, fs, fs->uid, fs->gid);
+	refresh_other_files(&r, BARRIER_ANY_USER, fs->granted_revision);
 }
 
 static void refresh_views(struct refresh *r, struct inode *n, uint64_t views)

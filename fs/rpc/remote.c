@@ -65,6 +65,7 @@ struct remote {
 	bool is_root;
 	uint64_t (*find_next_session)(void *arg, const struct caller *c);
 	void *next_session_arg;
+	const _Atomic uint64_t *owed_barrier; /* may be NULL */
 	_Atomic(const char *) node; /* the source that was used last */
 	_Atomic uint64_t key_owner; /* uid << 32 | gid; 0 = none */
 	_Atomic uint64_t sequence;
@@ -124,6 +125,7 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	r->node = tally_source(t);
 	r->source = tally_strdup(opts->source);
 	r->slow_max = opts->slow_max;
+	r->owed_barrier = opts->owed_barrier;
 	r->timeout_ms = opts->timeout_ms ? opts->timeout_ms : REMOTE_AWAY_MS;
 	r->away_ms = MIN(r->timeout_ms, (unsigned)REMOTE_AWAY_MS);
 	r->has_key = opts->key_file;
@@ -446,6 +448,8 @@ static int run_once(struct remote *r, struct caller *c,
 	if (!rq.is_read) {
 		rq.fence = remote_format_fence(c, fence);
 		rq.job_fence = c->fence.job;
+	} else if (r->owed_barrier && *r->owed_barrier) {
+		rq.linearizable = true;
 	}
 	rq.caller = user = remote_format_caller(c, rq.is_read);
 	if (user && c->identity == CALLER_CHECKED)
@@ -514,7 +518,7 @@ static bool has_waited_enough(const struct caller *c)
 	waited_ms = tally_clock_mono_ms() - since_ms;
 	if (waited_ms >= r->timeout_ms)
 		return true;
-	return waited_ms >= REMOTE_AWAY_MS && caller_is_signalled(c);
+	return waited_ms >= REMOTE_AWAY_MS && caller_must_stop(c);
 }
 
 bool remote_must_leave_queue(const struct caller *c)

@@ -11,8 +11,9 @@
  * key, so it can be repeated on another node or after a crash of this process.
  *
  * With a longer -o timeout, system calls are "patient": their requests are
- * repeated until that timeout, or until a signal after REMOTE_AWAY_MS, and then
- * fail with the same errors. Background jobs have their own retries.
+ * repeated until that timeout, or until caller_must_stop() after
+ * REMOTE_AWAY_MS, and then fail with the same errors. Background jobs have
+ * their own retries.
  *
  * Without a response, a read fails with TALLY_EAGAIN. A write fails with
  * TALLY_ENOQUORUM if it was not applied, or with TALLY_EUNKNOWN if it may have
@@ -50,6 +51,8 @@ struct remote_opts {
 	bool linearizable;
 	unsigned timeout_ms; /* -o timeout; 0 = REMOTE_AWAY_MS */
 	unsigned slow_max;   /* with this many slow requests, others fail */
+	/* While this is not 0, all reads are linearizable. May be NULL. */
+	const _Atomic uint64_t *owed_barrier;
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,

@@ -63,6 +63,7 @@ struct caller {
 	unsigned writes;  /* sent for this request so far */
 	bool (*interrupted)(void *arg); /* NULL = never */
 	bool (*signalled)(void *arg);   /* NULL = never */
+	bool (*must_stop)(void *arg);   /* NULL = whenever it is signalled */
 	void *arg;
 	/* The connection whose outages it waits out (rpc/remote.h), or NULL. */
 	struct remote *waits_for;
@@ -115,6 +116,12 @@ static inline bool caller_is_interrupted(const struct caller *c)
 static inline bool caller_is_signalled(const struct caller *c)
 {
 	return c->signalled && c->signalled(c->arg);
+}
+
+/* Whether c has a signal that asks it to stop, or one that is unknown. */
+static inline bool caller_must_stop(const struct caller *c)
+{
+	return c->must_stop ? c->must_stop(c->arg) : caller_is_signalled(c);
 }
 
 #endif

@@ -52,7 +52,8 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 
 /* Attributes that every file of a mount has, for `tally lock`. Unlike fsync(2),
  * reading them needs no permission on the file. The first is the cluster's ID,
- * or empty before the first connection. The second passes the barrier. */
+ * or empty before the first connection. The second passes the barrier, or has a
+ * mount that reaches no node pass it before its next read. */
 #define TALLY_MOUNT_CLUSTER "system.tally.cluster"
 #define TALLY_MOUNT_BARRIER "system.tally.barrier"
 /* These are followed by the SESSION.TENANT of a lock. The first fences the

@@ -11,9 +11,9 @@ import sys
 
 import pytest
 
-from tallytest import DEADLINE_S, SOURCE, run, wait_for
-from tallytest.files import cat, fails, opened, put
-from tallytest.mount import Mount, start_proxy, start_remote, start_remote_tree
+from tallytest import DEADLINE_S, SOURCE, Cluster, run, wait_for
+from tallytest.files import APPEND, cat, fails, get, opened, outcome, put
+from tallytest.mount import Mount, start_proxy, start_remote, start_remote_tree, without_waiting
 
 
 def store(node, name, value):
@@ -89,6 +89,63 @@ def test_no_job_starts_beside_a_mount_that_cannot_catch_up(sandbox, node, stoppe
     node.tally("lock", "-n", "own", "--", "true")
     mount.kill()  # nothing can be read through it any more
     node.tally("lock", "-n", "own", "--", "true")
+
+
+@pytest.mark.parametrize("fault, options", [
+    ("killed", []), ("paused", ["timeout=30m"]), ("never_connected", ["cache=none"])])
+def test_a_mount_without_a_node_stops_no_job_but_fences_it(sandbox, fault, options):
+    cluster = Cluster(sandbox).keep_leader().start()
+    leader, node = cluster.leader(), cluster.followers()[0]
+    mount = Mount(sandbox, node, "mount", *options, source=node.socket)
+    if fault != "never_connected":
+        mount.start().catch_up()
+    node.pause() if fault == "paused" else node.kill()
+    if fault == "never_connected":
+        mount.start()
+    with without_waiting():
+        assert str(mount) not in leader.tally("lock", "-n", "job", "--", "true").err
+        job = sandbox.spawn(
+            "tally", *leader.remote_options(), "lock", "job", "--", "sh", "-c",
+            f"trap '' TERM; echo; read -r _; echo late >{mount}/keys/late || echo refused",
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        assert job.stdout.readline()
+    node.resume() if fault == "paused" else node.start()
+    wait_for(lambda: not run("sync", mount, status=None).status, "the mount to reconnect")
+    leader.tally("lock", "release", "--yes", "job")
+    assert job.communicate(b"\n", DEADLINE_S)[0] == b"refused\n"
+
+
+def test_a_mount_that_returns_during_a_job_catches_up_first(sandbox):
+    def outcomes():
+        return [outcome(call, path, fd) for path, fd in files.items() for call in (
+            lambda path, _: get(path), lambda path, _: os.stat(path).st_size,
+            lambda _, fd: os.pread(fd, 9, 1), lambda _, fd: os.lseek(fd, 0, os.SEEK_END))]
+
+    cluster = Cluster(sandbox).keep_leader().start()
+    leader, node = cluster.leader(), cluster.followers()[0]
+    mount = Mount(sandbox, node, "mount", "timeout=1", source=node.socket).start()
+    writer = Mount(sandbox, leader, "writer").start()
+    files = {}
+    for space in "keys", "blobs":
+        put(path := f"{mount}/{space}/f", b"old")
+        files[path] = sandbox.enter_context(opened(path, os.O_RDONLY))
+    assert outcomes() == [b"old", 3, b"ld", 3] * 2
+    node.kill()
+    for space in "keys", "blobs":
+        with opened(f"{writer}/{space}/f", APPEND) as fd:
+            os.write(fd, b"er")
+    writer.stop()
+    leader.tally("lock", "job", "--", "true")
+    assert set(outcomes()) == {"EAGAIN"}
+    run("sync", mount, status=1)
+    with leader.paused(), cluster.others(leader)[1].paused():
+        node.launch()
+        wait_for(lambda: node.tally("get", "--local", "f", on_socket=True, status=None).out == "old")
+        assert set(outcomes()) == {"EAGAIN"}
+    wait_for(lambda: outcome(get, path) != "EAGAIN", "the mount to catch up")
+    assert outcomes() == [b"older", 5, b"lder", 5] * 2
+    with leader.paused(), cluster.others(leader)[1].paused():
+        assert os.listdir(f"{mount}/keys"), "it serves reads without a majority again"
 
 
 def test_a_host_with_a_broken_mount_leaves_the_job_to_others(mount):

@@ -5,16 +5,19 @@ import errno
 import fcntl
 import os
 import signal
+import struct
 import time
 
 import pytest
 
 from tallytest import wait_for
-from tallytest.files import (APPEND, CREATE, assert_same, fails, fork, get, join, kill,
-                             libc_call, put, signal_stream)
+from tallytest.files import (APPEND, CREATE, assert_same, fails, fork, get, is_running, join, kill,
+                             libc_call, outcome, put, reap, signal_stream)
 from tallytest.mount import CHUNK, Mount, start_remote, tls_cluster
 
 CROWD = 100  # more than a mount usually has workers
+SS_DISABLE = 2
+HARMLESS = signal.SIGCHLD, signal.SIGWINCH, signal.SIGURG, signal.SIGUSR1, signal.SIGPROF
 
 
 class Callers:
@@ -64,9 +67,21 @@ def lock_range(mode):
 
 def signalled(code, name, *arguments):
     def call(fd):
-        with signal_stream():  # the os module would hide EINTR
+        with signal_stream(signal.SIGALRM):  # the os module would hide EINTR
             fails(code, libc_call, name, fd, *arguments)
     return call
+
+
+def fails_in_outage(fd):
+    assert outcome(line, fd) in ("EROFS", "ETIMEDOUT")
+
+
+def handle_signals(_):
+    # The alternate stack of pytest's fault handler is too small for this many signals at once.
+    libc_call("sigaltstack", struct.pack("PiN", 0, SS_DISABLE, 0), None)
+    for number in *HARMLESS, signal.SIGINT:
+        signal.signal(number, lambda *_: None)
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
 
 
 def add_jobs(callers, tag):
@@ -128,16 +143,30 @@ def test_calls_wait_out_an_outage(sandbox, kind):
     closer = ended.add(f"{unmounted}/keys/truncated", CREATE, os.close)
     orphan = ended.add(f"{stopped}/keys/orphan", APPEND, lambda fd: fails(errno.ENOTCONN, line, fd))
     victim = ended.add("blobs/victim", APPEND, lambda _: signal.pause(), line)
+    disturbed = early.add("keys/disturbed", APPEND, line, handle_signals)
+    expected["keys/disturbed"] = b"line\n"
+    # The kernel reports only the first signal of a call, which is a harmless one here.
+    stoppers = {ended.add(f"keys/{number.name}", APPEND, fails_in_outage, handle_signals): number
+                for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2, signal.SIGKILL)}
 
     began = time.monotonic()
     with outage(cluster, kind):
         early.release()
         ended.release()
+        for pid in disturbed, *stoppers:
+            wait_for(lambda: get(f"/proc/{pid}/wchan") == b"request_wait_answer", "the write")
+            for number in *HARMLESS, signal.SIGHUP, signal.SIGSTOP, signal.SIGCONT:
+                os.kill(pid, number)
         join(clock, closer)
         assert time.monotonic() - began >= 14
         late.release()
         impatient.release()
         join(*impatient.pids)
+        for pid, number in stoppers.items():
+            assert is_running(pid)
+            os.kill(pid, number)
+        for pid, number in stoppers.items():
+            assert reap(pid) == (0 if number == signal.SIGINT else -number)
         kill(victim)
         assert "keys" in os.listdir(mount)
         unmounted.stop()

@@ -329,22 +329,32 @@ static int warn_of_stale_data(const char *path, const char *reason)
 	return 0;
 }
 
+static bool is_foreign(const struct query_result *id, const char *cluster)
+{
+	return *id->text && strcmp(id->text, cluster) != 0;
+}
+
 /* Returns TALLY_ENOTFOUND if the mount cannot be used by this path. */
 static int sync_mount(struct mounts *m, const struct mount_entry *e,
     const char *cluster, struct tally_errmsg *msg)
 {
-	const struct query_result id = identify(m, e);
+	struct query_result id = identify(m, e);
 	int error = id.error;
 
-	if (*id.text && strcmp(id.text, cluster) != 0)
+	if (is_foreign(&id, cluster))
 		return 0;
-	if (*id.text)
+	/* One that has never connected may yet turn out to be ours. */
+	if (!error)
 		error = pass_barrier(m, e->path);
+	if (!error && !*id.text)
+		id = query_run(m, query_cluster, e->path, MOUNTS_IDENTIFY_MS);
+	if (is_foreign(&id, cluster))
+		return 0;
 	if (m->interrupted(m->arg))
 		return TALLY_EINTR;
 	if (is_unusable(error))
 		return TALLY_ENOTFOUND;
-	if (!*id.text)
+	if (error && !*id.text)
 		return warn_of_stale_data(e->path,
 		    "neither it nor its source says which cluster it belongs to");
 	if (error)

@@ -109,15 +109,15 @@ def wait_for_content(path, data):
 
 
 @contextlib.contextmanager
-def signal_stream():
-    """Send a harmless signal to every thread each 20 ms. Call this in the main thread."""
+def signal_stream(number=signal.SIGURG):
+    """Send a handled signal to every thread each 20 ms. Call this in the main thread."""
     def send():
         while not has_ended.wait(0.02):
             for thread in os.listdir("/proc/self/task"):
-                outcome(libc_call, "tgkill", os.getpid(), int(thread), signal.SIGURG)
+                outcome(libc_call, "tgkill", os.getpid(), int(thread), number)
 
     has_ended, sender = threading.Event(), threading.Thread(target=send)
-    signal.signal(signal.SIGURG, lambda *_: None)  # as harmless as the default, so it may stay
+    signal.signal(number, lambda *_: None)  # it stays, since a signal may still be pending
     sender.start()
     try:
         yield

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The pending signals of a caller, which FUSE does not report.
+ */
+#ifndef TALLY_FS_UTIL_SIGNALS_H
+#define TALLY_FS_UTIL_SIGNALS_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+/* Return true if /proc shows that no pending signal would kill this thread, or
+ * asks it to give up. thread is 0 if it is in another PID namespace. */
+bool signals_are_harmless(pid_t thread);
+
+#endif
