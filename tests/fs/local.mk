@@ -70,6 +70,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_model.py \
 	tests/fs/test_moved.py \
 	tests/fs/test_open_blobs.py \
+	tests/fs/test_outcomes.py \
 	tests/fs/test_pages.py \
 	tests/fs/test_permissions.py \
 	tests/fs/test_programs.py \

@@ -141,18 +141,22 @@ class Python:
 
     @classmethod
     @contextlib.contextmanager
-    def open(cls, login):
-        with tallyfs.Client(**login._asdict(), timeout=PATIENCE_S) as db:
+    def open(cls, login, timeout_s=PATIENCE_S):
+        with tallyfs.Client(**login._asdict(), timeout=timeout_s) as db:
             yield cls(db)
 
     @contextlib.contextmanager
-    def lock(self, name):
-        with self.db.lock(name, ttl=PATIENCE_S) as held:
+    def lock(self, name, lease_s=PATIENCE_S):
+        with self.db.lock(name, ttl=lease_s) as held:
             yield Python(held)
 
     def read(self, name):
         value = self.db.get(name)
         return None if value is None else value.decode().strip()
+
+    def append(self, name, value):
+        space, path = split(name)
+        self.db.call("POST", "fs/write", value.encode(), space=space, path=path, mode="append")
 
     def rename(self, old, new):
         space, path = split(old)
@@ -184,9 +188,9 @@ class Libtally:
 
     @classmethod
     @contextlib.contextmanager
-    def open(cls, login):
+    def open(cls, login, timeout_s=PATIENCE_S):
         settings = dict(key_file=login.key_file, ca_file=login.ca_file,
-                        timeout_ms=PATIENCE_S * 1000)
+                        timeout_ms=timeout_s * 1000)
         options = [f"{name}={value}".encode() for name, value in settings.items() if value]
         array, client = (ctypes.c_char_p * (len(options) + 1))(*options), Pointer()
         check(libtally().tally_client_open(login.nodes.encode(), array, ctypes.byref(client)))
@@ -196,9 +200,9 @@ class Libtally:
             libtally().tally_client_close(client)
 
     @contextlib.contextmanager
-    def lock(self, name):
+    def lock(self, name, lease_s=PATIENCE_S):
         lib, lease = libtally(), Pointer()
-        check(lib.tally_lease_acquire(self.client, split(name)[1].encode(), PATIENCE_S,
+        check(lib.tally_lease_acquire(self.client, split(name)[1].encode(), lease_s,
                                       LEASE_WAIT, ctypes.byref(lease)))
         try:
             yield Libtally(lib.tally_lease_client(lease))
@@ -235,6 +239,11 @@ class Libtally:
 
     def write(self, name, value):
         self._entry("POST", "set", name, value.encode())
+
+    def append(self, name, value):
+        space, path = split(name)
+        self._call("POST", "fs/write", {"space": space, "path": path, "mode": "append"},
+                   value.encode())
 
     def remove(self, name):
         self._entry("POST", "delete", name)
