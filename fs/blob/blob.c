@@ -27,8 +27,7 @@
 
 enum {
 	RECENT_MS = 1000, /* see prepare_edits() */
-	/* The kernel splits a longer write into pieces of at least this size.
-	 */
+	/* The kernel splits a write into pieces of at least this size. */
 	SHORT_WRITE_LIMIT = FS_IO_BLOCK - FS_BLOCK,
 };
 

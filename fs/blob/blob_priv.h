@@ -43,8 +43,7 @@ struct blob {
 	uint64_t size_max;  /* ... and the quota allowed this size */
 	uint64_t chunk_max; /* ... and a new chunk of this size */
 	bool has_failed;
-	bool is_owed; /* the edits were acknowledged before a removal was known
-		       */
+	bool is_owed; /* the edits were accepted before a removal was known */
 	bool is_in_doubt;    /* an attempt to commit them may have succeeded */
 	bool is_replacement; /* the edits began with O_TRUNC */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
@@ -58,9 +57,8 @@ struct blob_file {
 	uint64_t generation; /* when it was opened */
 
 	/* Protected by the I/O lock. */
-	bool has_lost;   /* writes, to a removal */
-	bool was_closed; /* one of its descriptors, as by a shell after dup2(2)
-			  */
+	bool has_lost;            /* writes, to a removal */
+	bool was_closed;          /* in a copy, as by a shell after dup2(2) */
 	tally_msec busy_until_ms; /* short writes are buffered until then */
 };
 

@@ -43,8 +43,7 @@ static int end_job(struct ops_call *o, struct tally_buf *out)
 	if (err == TALLY_EINTR)
 		return err;
 	is_known = jobs_end(o->fs->locks, &o->c, &loss);
-	/* As an error, EACCES would mean that the job could not use the mount.
-	 */
+	/* As an error, EACCES would mean that the mount is not for the job. */
 	if (loss || err)
 		tally_buf_printf(out, TALLY_MOUNT_JOB_LOST "%d",
 		    tally_err_errno(loss ? loss : err));

@@ -144,8 +144,7 @@ int ops_lock_barrier(struct ops_call *o, struct handle *h) TALLY_MUST_CHECK;
 /* The same for `tally lock`, whose barrier may be owed (core/barrier.h). */
 int ops_lock_job_barrier(struct ops_call *o) TALLY_MUST_CHECK;
 /* Try to pass an owed barrier. This is for LOOKUP, since a request about an
- * open file would block the refresh of that file, or have its reply cancelled.
- */
+ * open file would block that file's refresh, or have its reply cancelled. */
 void ops_lock_pass_owed(struct ops_call *o);
 
 #endif
