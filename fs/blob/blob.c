@@ -29,6 +29,7 @@ enum {
 	RECENT_MS = 1000, /* see prepare_edits() */
 	/* The kernel splits a write into pieces of at least this size. */
 	SHORT_WRITE_LIMIT = FS_IO_BLOCK - FS_BLOCK,
+	BUFFER_UNIT = 1024, /* divides the buffers of stdio, tar and gzip */
 };
 
 struct blob *blob_of(struct inode *n)
@@ -580,6 +581,17 @@ static void blob_refuse(struct fs *fs, struct handle *h, int err)
 		writeback_discard(fs, n, err);
 }
 
+/* Return false if w looks like a full buffer, and so is followed by more. To
+ * store that alone would let another host append in the middle of a line. */
+static bool is_short(const struct file_write *w)
+{
+	const size_t len = w->bytes.len;
+
+	if (!len || len >= SHORT_WRITE_LIMIT || w->is_mapping)
+		return false;
+	return len % BUFFER_UNIT || w->bytes.p[len - 1] == '\n';
+}
+
 /* Return true if w is to be stored before it returns (blob.h). */
 static bool is_write_through(const struct handle *h, const struct file_write *w)
 {
@@ -587,10 +599,7 @@ static bool is_write_through(const struct handle *h, const struct file_write *w)
 
 	if (h->flags & (O_SYNC | O_DSYNC))
 		return true;
-	/* A long write is followed by more, and a mapping has no caller. */
-	if (w->bytes.len >= SHORT_WRITE_LIMIT || w->is_mapping)
-		return false;
-	if (tally_clock_mono_ms() < f->busy_until_ms)
+	if (!is_short(w) || tally_clock_mono_ms() < f->busy_until_ms)
 		return false;
 	/* With `set -C` or `<>`, a redirection has neither flag. */
 	return w->appends || h->flags & O_TRUNC || f->was_closed;
@@ -628,7 +637,7 @@ static int finish_write(struct fs *fs, struct caller *c, struct handle *h,
 	} else if (w->done && !h->inode->is_removed) {
 		blob_of(h->inode)->is_owed = true;
 	}
-	if (!err && w->bytes.len < SHORT_WRITE_LIMIT)
+	if (!err && is_short(w))
 		f->busy_until_ms = tally_clock_mono_ms() + WRITEBACK_IDLE_MS;
 	return err;
 }

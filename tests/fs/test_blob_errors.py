@@ -198,6 +198,18 @@ def test_only_the_first_short_write_of_a_redirection_is_stored_at_once(here, fla
         assert here.stored("blobs", name).endswith(b"3")
 
 
+@pytest.mark.parametrize("flags", [APPEND, CREATE], ids=[">>", ">"])
+@pytest.mark.parametrize("size", [9000, 2 * 8192])
+def test_a_line_is_not_stored_in_parts(here, flags, size):
+    """stdio writes a long one in pieces, and another host could append between them."""
+    name, line = f"line-{flags}-{size}", b"x" * (size - 1) + b"\n"
+    with opened(name, flags) as fd:
+        os.write(fd, line[:8192])
+        assert here.stored("blobs", name) == b""
+        os.write(fd, line[8192:])
+        assert here.stored("blobs", name) == line
+
+
 def test_a_quiet_log_stores_each_line_at_once(here):
     fd = open_busy("quiet", APPEND, b"1")
     os.write(fd, b"2")

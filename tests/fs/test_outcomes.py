@@ -36,7 +36,7 @@ pytestmark = pytest.mark.root
 
 SPACES = ("keys", "cache", "blobs")
 ROUTES = Libtally.ROUTES
-OLD, LATER = "old\n", "later\n"
+OLD, LATER = "old\n", "later\n"  # the store already has the chunk of OLD
 FIRST_UID = 20000
 PARTS = 6 if FULL else 1  # of a column, because a mount lets only 500 calls wait
 SHORT_TIMEOUT_S = 4  # for faults under which calls wait
@@ -68,6 +68,8 @@ def builtins(shell):
         Writer(shell, "printf '%s\\n' $V >>$F", old=None),
         Writer(shell, "set -C; echo $V >$F", old=None),
         Writer(shell, 'echo "1 $V\n2 $V" >$F', "1 $V\n2 $V\n"),
+        Writer(shell, "printf 'old\\n%s\\n' $V >$F", APPENDED, old=None),
+        Writer(shell, "printf '%9000s%s' '' $V >>$F", OLD + " " * 9000 + "$V"),
         Writer(shell, "echo $V >&3", prepare="exec 3>$F"),
         Writer(shell, "echo $V >&3", APPENDED, prepare="exec 3>>$F"),
         Writer(shell, "echo 2 $V >&3", OLD + "1 $V\n2 $V\n", prepare="exec 3>>$F; echo 1 $V >&3"),
@@ -225,6 +227,8 @@ class Row:
         parts = {"".join(lines[:n]) for n in range(1, len(lines))}
         if old is None or (self.writer.prepare and not new.startswith(old)):
             parts.add("")
+        if self.writer.program == "bash" and self.space != "blobs" and "9000" in self.writer.command:
+            parts.add(new[:len(old) + 8192])
         if self.writer.program == "bash" and "\n" in self.writer.command:
             parts.add("\n")  # it continues after a refusal; see "Replacing a value" in SEMANTICS.md
         return {old} | parts | ({new} if self.is_in_doubt() else set())
