@@ -65,7 +65,8 @@ struct fs {
 	bool has_tenant;  /* a tenant other than the default */
 	bool maps_shared; /* MAP_SHARED is allowed on direct_io files */
 	bool is_read_only;
-	_Atomic uint64_t grants;           /* number of barriers (barrier.h) */
+	bool has_lost_changes;   /* that the previous worker had buffered */
+	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
 	_Atomic uint64_t owed_barrier;     /* its number; 0 = none */
 	_Atomic tally_msec unlimited_ms;   /* when blobs last had no quota */

@@ -48,9 +48,10 @@ static int end_job(struct ops_call *o, struct tally_buf *out)
 		tally_buf_printf(out, TALLY_MOUNT_JOB_LOST "%d",
 		    tally_err_errno(loss ? loss : err));
 	/* A caller that cannot be seen was warned at the beginning. */
-	else if (!is_known && caller_group(o).is_visible)
-		tally_buf_str(out, TALLY_MOUNT_JOB_UNFENCED);
-	return out->err;
+	if (loss || err || is_known || !caller_group(o).is_visible)
+		return out->err;
+	tally_buf_str(out, TALLY_MOUNT_JOB_UNFENCED);
+	return o->fs->has_lost_changes ? TALLY_EIO : out->err;
 }
 
 /* Return the rest of name after prefix, or NULL. */

@@ -63,6 +63,7 @@ void ops_restore(struct fs *fs)
 		if (!n)
 			n = inode_get(fs->inodes, INODE_ROOT);
 		lost += !h;
+		fs->has_lost_changes |= r->unstored;
 		if (r->unstored && n->space == SPACE_BLOBS)
 			incomplete_add(
 			    fs->incomplete, n->ino, INCOMPLETE_DISCARDED, NULL);

@@ -110,8 +110,10 @@ static void signal_descendants(
 
 void process_group_signal(const struct process_group *g, int sig)
 {
-	if (sig == SIGKILL && g->guard)
+	if (sig == SIGKILL && g->guard) {
 		(void)setpgid(g->guard, g->guard);
+		(void)kill(g->guard, SIGCONT); /* if stopped with the group */
+	}
 	signal_descendants(g, sig, true);
 	if (sig != SIGWINCH)
 		signal_descendants(g, SIGCONT, true);
@@ -300,23 +302,35 @@ void process_group_suspend(struct process_group *g)
 {
 	signal_descendants(g, SIGSTOP, true);
 	stop_job(g, getpid());
-	signal_descendants(g, SIGCONT, true);
+	g->is_suspended = true;
 }
 
-static void on_stopped(const struct process_group *g, int sig)
+void process_group_resume(struct process_group *g)
+{
+	if (g->is_suspended)
+		signal_descendants(g, SIGCONT, true);
+	g->is_suspended = false;
+}
+
+static void on_stopped(struct process_group *g, int sig)
 {
 	const pid_t owner = tcgetpgrp(g->terminal);
 
 	if (sig == SIGSTOP || owner < 0)
 		return;
-	if (sig == SIGTSTP || (owner != g->id && owner != getpgrp()))
+	if (sig == SIGTSTP) {
+		signal_descendants(g, SIGSTOP, false);
+		stop_job(g, 0);
+		g->is_suspended = true;
+		return;
+	}
+	if (owner != g->id && owner != getpgrp())
 		stop_job(g, 0);
 	if (g->guard && g->status == PROCESS_GROUP_RUNNING)
 		(void)setpgid(g->guard, g->id);
-	if (sig != SIGTSTP)
-		(void)move_terminal(g, getpgrp(), g->id);
+	(void)move_terminal(g, getpgrp(), g->id);
 	/* In an orphaned background job, it would only stop again. */
-	if (sig == SIGTSTP || tcgetpgrp(g->terminal) == g->id)
+	if (tcgetpgrp(g->terminal) == g->id)
 		(void)kill(-g->id, SIGCONT);
 }
 
@@ -377,6 +391,7 @@ static int supervise(struct process_group *g, const sigset_t *child,
 		const bool is_running =
 		    !err && g->status == PROCESS_GROUP_RUNNING;
 
+		process_group_resume(g);
 		if (is_running && limit_ms && now_ms - start_ms >= limit_ms) {
 			err = TALLY_ETIMEDOUT;
 		} else if (is_running && interrupted && interrupted(arg)) {

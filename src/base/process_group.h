@@ -23,6 +23,7 @@ struct process_group {
 	int terminal;       /* -1 if there is none */
 	int status;         /* of the command, as from waitpid(2) */
 	bool is_empty;      /* the group; descendants may remain outside it */
+	bool is_suspended;  /* although this process has been continued */
 	int interrupted_by; /* SIGINT or SIGQUIT from the terminal, or 0 */
 };
 
@@ -38,8 +39,11 @@ int process_group_start(struct process_group *g, char **argv,
  * stopped, or have left the group as timeout(1) and setsid(1) do. One that is
  * being created may be missed, so repeat SIGKILL until g->guard is 0. */
 void process_group_signal(const struct process_group *g, int sig);
-/* Stop them and this process, until this one is continued. */
+/* Stop them and this process. Returns once this one is continued. */
 void process_group_suspend(struct process_group *g);
+/* Continue them if they are suspended, by that function or from the terminal
+ * during process_group_poll. */
+void process_group_resume(struct process_group *g);
 /* Update g, and return true if the command or a process of its group is left.
  * Call this after SIGCHLD, and now and then. */
 bool process_group_poll(struct process_group *g);

@@ -241,6 +241,16 @@ def test_a_restart_of_the_mount_is_reported(mount):
     assert f"{mount} are not fenced: it has restarted" in job(mount, script, 0).err
 
 
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_job_fails_if_a_crash_of_the_mount_loses_its_writes(mount, restarts):
+    victims = mount.worker if restarts else f"{mount.process.pid} {mount.worker}"
+    job(mount, f"""{{ echo stored; echo buffered; kill -9 {victims}; }} >>{mount}/blobs/log
+                   {"until" if restarts else "while"} sync {mount}; do sleep 0.1; done""", 4)
+    if not restarts:
+        mount.wait()
+        run("fusermount3", "-uz", mount)
+
+
 @needs_root
 @pytest.mark.parametrize("is_in_job", [False, True])
 @pytest.mark.parametrize("user", [0, NOBODY])

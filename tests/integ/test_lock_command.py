@@ -45,7 +45,10 @@ def test_exit_status(shared_node, case):
 
 
 def test_an_ignored_sighup_stays_ignored(shared_node):
-    run("sh", "-c", "trap '' HUP; tally lock nohup -- sh -c 'kill -HUP $$'",
+    """timeout(1) would act on it, if it were forwarded."""
+    step = 'trap "exit 7" WINCH; kill -HUP $0; kill -WINCH $0; while sleep 0.1; do :; done'
+    job = f"kill -HUP $$; timeout 600 sh -c '{step}' $0"
+    run("sh", "-c", 'exec nohup tally lock nohup -- sh -c "$0" $$', job, status=7,
         env=shared_node.remote_env())
 
 
@@ -167,7 +170,7 @@ STEPS = """step='sh step '$TALLY_LOCK
 ENDINGS = {
     "SIGTERM": ("wait", signal.SIGTERM, 143),
     "SIGHUP": ("wait", signal.SIGHUP, 129),
-    "trapped": ("wait", signal.SIGTERM, 0),
+    "trapped": ("wait", signal.SIGTERM, 143),  # a step had to be killed
     "failure": ("read line; exit 7", None, 7),
     "SIGKILL": ("wait", signal.SIGKILL, -9),
 }
@@ -177,7 +180,7 @@ ENDINGS = {
 def test_all_descendants_of_an_unsuccessful_job_end(sandbox, shared_node, name):
     rest, number, status = ENDINGS[name]
     sandbox.write("step", STEP)
-    script = f"cd {sandbox.dir}; " + "trap 'exit 0' TERM; " * (status == 0) + STEPS + rest
+    script = f"cd {sandbox.dir}; " + "trap 'exit 0' TERM; " * (name == "trapped") + STEPS + rest
     holder = start(sandbox, shared_node, "--lease", 3, name, "--", "sh", "-c", script)
     pids = [int(holder.stdout.readline()) for _ in range(5)]
     if number:
@@ -262,6 +265,31 @@ def test_ctrl_c_cancels_a_job_that_has_the_terminal(sandbox, shared_node):
     pid = int(holder.stdout.readline())
     os.write(master, b"\x03")
     assert holder.wait(DEADLINE_S) == 0 and has_ended(pid)
+
+
+@pytest.mark.parametrize("has_terminal", [False, True])
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_suspended_job_continues_only_with_its_lock(sandbox, shared_node, has_terminal, is_lost):
+    master, terminal = pty.openpty()
+    os.mkfifo(fifo := sandbox.dir / "go")
+    go = os.open(fifo, os.O_RDWR)
+    for fd in master, terminal, go:
+        sandbox.callback(os.close, fd)
+    step = f'trap "" TERM; exec <{fifo}; echo $$; read a; echo ran'
+    job = "read a; " * has_terminal + f"timeout 600 sh -c '{step}'; :"
+    script = f'tally lock --lease {2 if is_lost else 300} ctrl-z -- sh -c "$0"; read a; fg >&2'
+    shell = sandbox.spawn("setsid", "--ctty", "env", "--default-signal", "sh", "-mc", script, job,
+                          stdin=terminal, stdout=subprocess.PIPE, bufsize=0,
+                          env=shared_node.remote_env())
+    os.write(master, b"\n" * has_terminal)
+    stat = Path(f"/proc/{int(shell.stdout.readline())}/stat")
+    os.write(master, b"\x1a")
+    wait_for(lambda: stat.read_text().split()[2] == "T", "the step to stop")
+    os.write(go, b"\n")
+    if is_lost:
+        shared_node.tally("lock", "ctrl-z", "--", "true")
+    os.write(master, b"\n")
+    assert finish(shell) == ((4, b"") if is_lost else (0, b"ran\n"))
 
 
 def acquire(node, key, **arguments):

@@ -60,8 +60,9 @@ struct lock_run {
 	struct mounts mounts;
 	bool has_started; /* the command; until then, a loss is harmless */
 	bool lost;
-	bool must_close;  /* the session is lost, but may still exist */
-	int cancelled_by; /* a signal that the job has received, or 0 */
+	bool must_close;   /* the session is lost, but may still exist */
+	int cancelled_by;  /* a signal that the job has received, or 0 */
+	bool is_cut_short; /* one of the following steps was needed */
 	/* The steps that end the job, each LOCK_NEVER unless it is pending. */
 	tally_msec term_at;
 	tally_msec kill_at;
@@ -447,9 +448,14 @@ static void lock_sleep(struct lock_run *r)
 /* Keep the lock for one period of sleep. */
 static void lock_keep(struct lock_run *r)
 {
-	lock_sleep(r);
+	if (!r->group.is_suspended)
+		lock_sleep(r);
 	if (!r->lost && tally_clock_mono_ms() >= r->renew)
 		(void)lock_renew(r);
+	/* Another job may have taken the lock while this one was suspended. */
+	if (!r->lost)
+		process_group_resume(&r->group);
+	r->group.is_suspended = false;
 }
 
 /* Wait until the job has succeeded, which returns true, or has to be ended. */
@@ -476,14 +482,13 @@ static bool lock_await_job(struct lock_run *r)
 /* Send the signals that are due. */
 static void lock_signal_job(struct lock_run *r, tally_msec now)
 {
-	if (now >= r->term_at) {
-		process_group_signal(&r->group, SIGTERM);
-		r->term_at = LOCK_NEVER;
-	}
-	if (now >= r->kill_at) {
-		process_group_signal(&r->group, SIGKILL);
+	if (now < MIN(r->term_at, r->kill_at))
+		return;
+	process_group_signal(&r->group, now < r->kill_at ? SIGTERM : SIGKILL);
+	if (now >= r->kill_at)
 		r->kill_at = now + LOCK_POLL_MS;
-	}
+	r->term_at = LOCK_NEVER;
+	r->is_cut_short = true;
 }
 
 /* End the command and its descendants, and wait for them however long it takes.
@@ -545,6 +550,8 @@ static int lock_finish(struct lock_run *r)
 		return LOCK_BY_SIGNAL + WTERMSIG(status);
 	if (WEXITSTATUS(status))
 		return WEXITSTATUS(status);
+	if (r->cancelled_by && r->is_cut_short)
+		return LOCK_BY_SIGNAL + r->cancelled_by;
 	if (err)
 		return cli_fail(r->c, r->name, err, msg.text);
 	return lock_confirm(r) ? CLI_DONE : CLI_UNKNOWN;
@@ -593,15 +600,15 @@ static void lock_catch(struct lock_run *r)
 	static const int caught[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT};
 	struct sigaction sa = {.sa_handler = on_signal}, was;
 
-	(void)signal(
-	    SIGCHLD, SIG_DFL); /* SIG_IGN would discard the exit status */
+	/* SIG_IGN would discard the exit status. */
+	(void)signal(SIGCHLD, SIG_DFL);
 	(void)sigemptyset(&r->signals);
 	for (size_t i = 0; i < sizeof(caught) / sizeof(caught[0]); i++) {
+		(void)sigaction(caught[i], NULL, &was);
+		if (was.sa_handler == SIG_IGN) /* as under nohup(1) */
+			continue;
 		(void)sigaddset(&r->signals, caught[i]);
-		(void)sigaction(caught[i], &sa, &was);
-		if (was.sa_handler ==
-		    SIG_IGN) /* preserve nohup(1) for the command */
-			(void)sigaction(caught[i], &was, NULL);
+		(void)sigaction(caught[i], &sa, NULL);
 	}
 	(void)sigaddset(&r->signals, SIGCHLD);
 	(void)sigaddset(&r->signals, SIGTSTP);

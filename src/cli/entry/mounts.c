@@ -256,21 +256,24 @@ static bool strings_have(const struct tally_buf *list, const char *wanted)
 
 /* --- the barrier */
 
+static bool has_died(int error)
+{
+	return error == ENOTCONN || error == ECONNABORTED;
+}
+
 /* Whether the command could not read through this mount point either. */
 static bool is_unusable(int error)
 {
 	switch (error) {
-	case EACCES:   /* it is another user's, or its key is revoked */
-	case ENXIO:    /* its tenant has been deleted */
-	case ENOTCONN: /* its process has ended */
-	case ECONNABORTED:
+	case EACCES: /* it is another user's, or its key is revoked */
+	case ENXIO:  /* its tenant has been deleted */
 	case ENOENT: /* it is unmounted, or hidden by another mount */
 	case ENOTDIR:
 	case ENAMETOOLONG:
 	case EOPNOTSUPP:
 		return true;
 	default:
-		return false;
+		return has_died(error);
 	}
 }
 
@@ -507,7 +510,7 @@ int mounts_end_job(const struct mounts *m, struct tally_errmsg *msg)
 			    "the mount %s could not store a change that the command made (%s); "
 			    "see its ctl/last_error, and check the command's files",
 			    path, strerror(loss));
-		if (error && !is_unusable(error))
+		if (has_died(error) || (error && !is_unusable(error)))
 			return tally_fail(msg, TALLY_EUNKNOWN,
 			    "the mount %s may not have stored the command's last changes: %s",
 			    path, strerror(error));
