@@ -325,7 +325,7 @@ test_unreachable() {
 	grep -qx "tally: still waiting (no response from http://$(listener public) yet)" \
 		"$work/waited" || fail "a wait showed '$(cat "$work/waited")'"
 	kill -CONT "$daemon_pid"
-	wait_for tally get stopped
+	prints 1 tally bump --id "$id" stopped
 	prints 1 tally bump --id "$id" stopped
 }
 

@@ -235,7 +235,8 @@ test_a_local_change_during_a_trial_is_saved_before_the_rollback() {
 		if [ $ending = failure ]; then
 			expect_status 1 once --reload "$edit; false"
 		else
-			expect_status 137 once --reload "$edit; kill -KILL \$PPID"
+			# The command's parent is the guard of its process group.
+			expect_status 137 once --reload "$edit; kill -KILL \$(ps -o ppid= \$PPID)"
 			expect_status 1 once --check false
 		fi
 		for file in changed removed added new/added; do
