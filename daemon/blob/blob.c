@@ -110,9 +110,9 @@ int blob_put_local(
 
 	/* With a bucket, a local replica must not count as stored. */
 	tally_assert(!b->offload);
-	/* Even if the chunk exists. Otherwise, the usual first line of a file
-	 * would replace that file, although the rest cannot be stored. */
-	if (!chunk_has_space(b->chunks, data.len))
+	/* Even if the chunk is small or exists. Otherwise, the first line of a
+	 * file would replace that file, although the rest cannot be stored. */
+	if (!chunk_has_space(b->chunks, BLOB_CHUNK))
 		return TALLY_EFULL;
 	err = chunk_put_shared(b->chunks, hash, data);
 	if (!err)

@@ -24,7 +24,8 @@ TALLY_BLOBS_DIR=$disk/3 launch 3 --join "$(peer 1)"
 wait_until_formed
 echo data >"$work/blob"
 
-fallocate -l "$(($(free_mib) - 3))M" "$disk/filler"
+# Uploads leave 4 MiB free, so a small chunk would fit, but not a whole one.
+fallocate -l "$(($(free_mib) - 6))M" "$disk/filler"
 wait_for all_report ".verdict == \"degraded\" and ($alarms | length == 2)"
 refused 1 'disk for blobs is full' on 1 blob put b "$work/blob"
 on 1 set value stored
