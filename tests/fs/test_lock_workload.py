@@ -46,7 +46,8 @@ INITIAL = {"counter": "0", "note": "first", "a/file": "here", "b/file": None}
 CHANGES = ["write", "replace", "empty", "remove", "rename directory"]
 DISPLACEMENTS = ["replace lock", "remove lock", "move parent"]
 CANCELLED_STEPS = ["timeout 60", "setsid"]
-STEP = """sh -c 'trap "sleep 0.1; exit" TERM; sleep 60 & echo $$; wait' """
+# Until its exec, the child would discard the trapped signal.
+STEP = """sh -c 'trap "sleep 0.1; exit" TERM; sh -c "echo $$; exec sleep 60" & wait' """
 
 Lock = namedtuple("Lock", "name space kinds displacements")
 LOCKS = [

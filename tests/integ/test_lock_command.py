@@ -159,9 +159,10 @@ def has_ended(pid):
         return True
 
 
-# Each step prints its process ID, and then the lock's state while it cleans up.
+# Each step prints its process ID, and then the lock's state while it cleans up. Its child does
+# the first after an exec, since until then it would discard a signal that the step traps.
 STEP = """trap 'trap "" TERM HUP INT; tally lock -n $1 true 2>/dev/null; echo $?; exit' TERM HUP INT
-          sleep 600 & echo $$; wait"""
+          sh -c "echo $$; exec sleep 600" & wait"""
 STEPS = """step='sh step '$TALLY_LOCK
            $step & timeout 600 $step & setsid -f $step; tally lock $TALLY_LOCK.inner -- $step &
            setsid -f sh -c 'trap "" TERM HUP INT; echo $$; exec sleep 600'
