@@ -180,8 +180,21 @@ static int fail(struct request *r, int err)
 	return text ? request_fail(r, err, "%s", text) : err;
 }
 
+/* Report whether p was refused by a full leader that is about to step down. */
+static bool awaits_new_leader(struct request *r, const struct proposal *p)
+{
+	if (p->limit != WRITE_LIMIT_LEADER && p->limit != WRITE_LIMIT_EXHAUSTED)
+		return false;
+	return node_has_other_voters(r->host->parts.node) &&
+	       host_majority_free_bytes(r->host, TALLY_SPACE_KEYS);
+}
+
 int propose_fail(struct request *r, const struct proposal *p)
 {
+	if (http_req_header(r->http, "x-tally-failover").p &&
+	    awaits_new_leader(r, p))
+		return request_fail(r, TALLY_ENOQUORUM,
+		    "the leader's disk is full, and no other node has taken over yet; try again");
 	return budget_explain(p, &r->msg) ? p->err : fail(r, p->err);
 }
 

@@ -215,6 +215,19 @@ int request_check_following(struct request *r)
 		   : err;
 }
 
+int request_blob_full_error(struct request *r)
+{
+	const bool may_refuse =
+	    tally_bytes_eq(http_req_header(r->http, "x-tally-failover"),
+		tally_bytes_str("refuse"));
+
+	/* Unless a majority has space, the other nodes would fail too. */
+	return may_refuse && r->host->parts.cluster &&
+		       host_majority_free_bytes(r->host, TALLY_SPACE_BLOBS)
+		   ? TALLY_EAGAIN
+		   : TALLY_EFULL;
+}
+
 int request_open_view(struct request *r, uint64_t min_index)
 {
 	struct store_txn *t;

@@ -53,6 +53,7 @@ enum write_limit {
 	WRITE_LIMIT_DISK,      /* min_free_bytes */
 	WRITE_LIMIT_COMMAND,   /* EFFECT_COMMAND_MAX */
 	WRITE_LIMIT_BACKLOG,   /* BUDGET_BACKLOG_BYTES */
+	WRITE_LIMIT_LEADER,    /* min_free_bytes, and the leader is full */
 	WRITE_LIMIT_EXHAUSTED, /* disk_space.missing */
 };
 

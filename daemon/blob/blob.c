@@ -6,7 +6,9 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -66,6 +68,22 @@ bool blob_is_idle(struct blob *b, uint64_t revision)
 	return is_idle;
 }
 
+/* The reserve includes a whole chunk; see blob_put_local. */
+static void measure_disk(struct blob *b)
+{
+	const uint64_t reserve = b->opts.min_free_bytes + BLOB_CHUNK;
+	const uint64_t bytes = tally_file_free_bytes(b->opts.directory.path);
+
+	b->free_bytes = b->offload ? UINT64_MAX : bytes - MIN(bytes, reserve);
+	if (b->opts.cluster)
+		cluster_set_blob_free(b->opts.cluster, b->free_bytes);
+}
+
+uint64_t blob_free_bytes(struct blob *b)
+{
+	return b ? b->free_bytes : 0;
+}
+
 void blob_set_usage(struct blob *b)
 {
 	const struct chunk_stats s = chunk_usage(b->chunks);
@@ -73,6 +91,7 @@ void blob_set_usage(struct blob *b)
 	metrics_set(METRIC_BLOB_CHUNKS, s.chunks);
 	metrics_set(
 	    METRIC_BLOB_BYTES, s.bytes + metrics_get(METRIC_BLOB_CACHE_BYTES));
+	measure_disk(b);
 }
 
 int blob_check_directory(struct blob *b)
@@ -419,6 +438,7 @@ int blob_start(
 		blob_free(b);
 		return err;
 	}
+	measure_disk(b);
 	blob_threads(b);
 	*out = b;
 	return 0;

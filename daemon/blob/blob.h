@@ -100,6 +100,9 @@ enum blob_outage {
 };
 /* Return what was last observed. Any thread; does not block. b may be NULL. */
 enum blob_outage blob_outage(struct blob *b);
+/* Likewise for the bytes that uploads may still use on this node's disk. With a
+ * bucket, that is UINT64_MAX. */
+uint64_t blob_free_bytes(struct blob *b);
 
 /* --- blocking operations, for use within jobs */
 

@@ -25,6 +25,7 @@ struct blob {
 	struct chunk_editor *editor;
 	struct offload *offload; /* NULL for the local backend */
 	_Atomic enum blob_directory_state directory; /* as last observed */
+	_Atomic uint64_t free_bytes;                 /* likewise */
 	struct job_pool *pools[BLOB_POOLS];
 	struct completion stopping;
 	pthread_mutex_t lock;
@@ -43,7 +44,7 @@ struct blob {
 bool blob_is_stopping(struct blob *b);
 /* Wait for ms. Returns false, possibly earlier, if the service is stopping. */
 bool blob_sleep(struct blob *b, unsigned ms);
-/* Update the metrics of the local chunks. */
+/* Update the metrics of the local chunks, and blob_free_bytes. */
 void blob_set_usage(struct blob *b);
 /* Fail with TALLY_EAGAIN unless the directory is this node's. */
 int blob_check_directory(struct blob *b) TALLY_MUST_CHECK;

@@ -154,6 +154,8 @@ void cluster_set_chunks(
 /* Have this node hand over its leadership, and not be chosen by a leader that
  * does so. Any thread. */
 void cluster_set_draining(struct cluster *cl, bool is_draining);
+/* Report blob_free_bytes to the other members. Any thread. */
+void cluster_set_blob_free(struct cluster *cl, uint64_t bytes);
 
 /* This node's own state. cluster_self may be called on any thread. */
 struct cluster_self {
@@ -214,7 +216,8 @@ struct peer_info {
 	char version[32];
 	uint32_t format_max; /* newest supported log format; 0 = unknown */
 	uint64_t backup_ns, backup_bytes; /* as in msg_status; 0 for self */
-	struct coverage_report chunks;    /* unknown if it is unreachable */
+	uint64_t disk_allowance, blob_free_bytes; /* likewise */
+	struct coverage_report chunks; /* unknown if it is unreachable */
 	bool is_candidate; /* another node that is waiting to become a voter */
 };
 /* Copy the configured members to out and return the count, which is 0 if cl is

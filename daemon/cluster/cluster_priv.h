@@ -158,8 +158,9 @@ struct cluster {
 	struct coverage_report chunks;      /* see cluster_set_chunks */
 	int64_t chunks_until_ms;
 
-	atomic_bool is_draining;      /* any thread */
-	struct cluster_rounds direct; /* only the thread of the branch */
+	atomic_bool is_draining;          /* any thread */
+	_Atomic uint64_t blob_free_bytes; /* likewise */
+	struct cluster_rounds direct;     /* only the thread of the branch */
 
 	/* Peer thread only, grouped by the file that owns them. */
 	int64_t start_ms;

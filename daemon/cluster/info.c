@@ -74,6 +74,11 @@ void cluster_set_draining(struct cluster *cl, bool is_draining)
 	cl->is_draining = is_draining;
 }
 
+void cluster_set_blob_free(struct cluster *cl, uint64_t bytes)
+{
+	cl->blob_free_bytes = bytes;
+}
+
 void cluster_set_chunks(
     struct cluster *cl, const struct coverage_report *r, int64_t until_ms)
 {
@@ -175,6 +180,8 @@ static void info_other(
 	out->format_max = e->status.format_max;
 	out->backup_ns = e->status.backup_ns;
 	out->backup_bytes = e->status.backup_bytes;
+	out->disk_allowance = e->status.disk_allowance;
+	out->blob_free_bytes = e->status.blob_free_bytes;
 	memcpy(out->version, e->status.version, sizeof(out->version));
 	if (out->last_contact_ms < PEER_LOST_MS) {
 		out->chunks =

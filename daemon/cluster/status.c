@@ -138,6 +138,7 @@ static void status_fill(struct cluster *cl, uint64_t to, struct msg_status *m)
 	    .is_lagging = cl->state.freshness == CLUSTER_LAGGING,
 	    .disk_allowance = v.disk.allowance,
 	    .disk_index = v.disk.index,
+	    .blob_free_bytes = cl->blob_free_bytes,
 	    .backup_ns = metrics_get(METRIC_BACKUP_LAST_SUCCESS),
 	    .backup_bytes = metrics_get(METRIC_BACKUP_LAST_SIZE),
 	};

@@ -148,6 +148,7 @@ int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
 		    "); delete entries, or raise it on every node",
 		    p->limit_bytes);
 	case WRITE_LIMIT_DISK:
+	case WRITE_LIMIT_LEADER:
 		return tally_fail(msg, p->err,
 		    "disk full: free disk space, "
 		    "or delete entries and shrink the history with `tally history purge PATH` or `tally history limits --bytes SIZE`; "

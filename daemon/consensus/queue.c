@@ -82,10 +82,13 @@ static void node_name_limit(
 	    [WRITE_LIMIT_DISK] = n->opts.min_free_bytes,
 	    [WRITE_LIMIT_COMMAND] = EFFECT_COMMAND_MAX,
 	    [WRITE_LIMIT_BACKLOG] = BUDGET_BACKLOG_BYTES,
+	    [WRITE_LIMIT_LEADER] = n->opts.min_free_bytes,
 	    [WRITE_LIMIT_EXHAUSTED] = atomic_load(&n->disk_missing)};
 
 	if (limit == WRITE_LIMIT_DISK && bytes[WRITE_LIMIT_EXHAUSTED])
 		limit = WRITE_LIMIT_EXHAUSTED;
+	else if (limit == WRITE_LIMIT_DISK && atomic_load(&n->disk_full))
+		limit = WRITE_LIMIT_LEADER;
 	p->limit = limit;
 	p->limit_bytes = bytes[limit];
 }

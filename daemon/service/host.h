@@ -150,6 +150,9 @@ int host_check_serving(
 
 /* Copy the members to out and return their number, 0 before host_connect. */
 size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX]);
+/* Return the bytes that the disks of a majority of the voters can still take in
+ * a namespace, as last measured. Needs host_connect. */
+uint64_t host_majority_free_bytes(struct host *h, enum tally_space space);
 /* Resolve a member's decimal id, its name, or else its host. An id is returned
  * even if it is not a member. Fails with TALLY_ENOTFOUND for an unknown name,
  * and with TALLY_EINVAL for an ambiguous one; msg then lists the candidates. */

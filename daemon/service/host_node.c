@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "daemon/util/alarm.h"
 #include "daemon/util/disk_watch.h"
@@ -120,6 +121,39 @@ size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX])
 		return cluster_members(h->parts.cluster, out);
 	describe_single(h, out);
 	return 1;
+}
+
+static uint64_t member_free_bytes(
+    struct host *h, const struct peer_info *m, enum tally_space space)
+{
+	if (space == TALLY_SPACE_BLOBS)
+		return m->is_self ? blob_free_bytes(h->parts.blob)
+				  : m->blob_free_bytes;
+	return m->is_self ? node_view(h->parts.node).disk.allowance
+			  : m->disk_allowance;
+}
+
+uint64_t host_majority_free_bytes(struct host *h, enum tally_space space)
+{
+	struct peer_info m[MSG_MEMBERS_MAX];
+	const size_t n = host_members(h, m);
+	uint64_t bytes[MSG_MEMBERS_MAX]; /* in descending order */
+	size_t voters = 0, known = 0;
+
+	for (size_t i = 0; i < n; i++) {
+		const uint64_t own = member_free_bytes(h, &m[i], space);
+		size_t at = known;
+
+		voters += m[i].role == MSG_ROLE_VOTER;
+		if (m[i].role != MSG_ROLE_VOTER ||
+		    m[i].state == PEER_UNREACHABLE)
+			continue;
+		for (known++; at > 0 && bytes[at - 1] < own; at--)
+			bytes[at] = bytes[at - 1];
+		bytes[at] = own;
+	}
+	/* The loss of the quorum must not look like a full disk. */
+	return known ? bytes[MIN(voters / 2, known - 1)] : UINT64_MAX;
 }
 
 typedef bool member_test(const struct peer_info *m, const char *name);

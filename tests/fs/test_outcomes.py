@@ -133,7 +133,7 @@ class Row:
         self.uid, self.key, self.lock_key = FIRST_UID + number, f"t/{number}", f"t/{number}.lock"
         self.name, self.text = f"/{space}/{self.key}", f"row-{number}-{os.urandom(8).hex()}"
         key_file = site.sandbox.write(f"rows/{number}/key", site.key)
-        self.dir, self.login = key_file.parent, Login(site.node.url(), str(key_file), None)
+        self.dir, self.login = key_file.parent, Login(site.urls, str(key_file), None)
         (self.dir / "input").write_text(f"{self.text}\n")
         for path in self.dir, key_file:
             os.chown(path, self.uid, self.uid)
@@ -238,7 +238,8 @@ class Row:
 
 
 class Site:
-    """A cluster and a mount, in private namespaces. All clients use its last node."""
+    """A cluster and a mount, in private namespaces. All clients use its last node. With
+    fails_over, they know all nodes, and the mount begins with that one."""
 
     def __init__(self, sandbox, cells):
         require("dash", "flock", "ss")
@@ -247,11 +248,13 @@ class Site:
             pytest.skip("cannot create a mount namespace")
         self.sandbox, self.cells, self.drops_packets = sandbox, cells, False
 
-    def start(self, cluster=None, timeout_s=PATIENCE_S, **env):
+    def start(self, cluster=None, timeout_s=PATIENCE_S, fails_over=False, **env):
         self.cluster = (cluster or Cluster(self.sandbox, 1, env=env)).keep_leader().start()
         self.node, self.timeout_s = self.cluster.nodes[-1], timeout_s
+        self.urls = self.cluster.urls if fails_over else self.node.url()
+        sockets = ",".join(str(node.socket) for node in self.cluster.nodes[::-1])
         self.mount = Mount(self.sandbox, self.node, "mount", "allow_other", f"timeout={timeout_s}",
-                           f"keyfile={self.new_key()}").start()
+                           f"keyfile={self.new_key()}", source=fails_over and sockets).start()
         for space in SPACES:
             os.mkdir(f"{self.mount}/{space}/t")
             os.chmod(f"{self.mount}/{space}/t", 0o777)
@@ -349,8 +352,9 @@ def test_no_fault(site):
 
 @pytest.mark.parametrize("extent", ["one", "all"])
 def test_full_disk(site, sandbox, extent):
+    """One full node stops no client that knows the others."""
     cluster = Cluster(sandbox, env={"TALLY_MIN_FREE_BYTES": "16M"})
-    full, refused = (cluster.nodes, SPACES) if extent == "all" else (cluster.nodes[-1:], ["blobs"])
+    full, refused = (cluster.nodes, SPACES) if extent == "all" else (cluster.nodes[-1:], [])
     for node in full:
         disk = node.dir / "disk"
         disk.mkdir()
@@ -363,13 +367,13 @@ def test_full_disk(site, sandbox, extent):
         fillers = [node.data.parent / "filler" for node in full]
         for filler in fillers:
             run("fallocate", "-l", shutil.disk_usage(filler.parent).free - (1 << 20), filler)
-        for space in refused:
+        for space in refused or ["blobs"]:
             site.wait_until_refused(space)
         yield
         for filler in fillers:
             filler.unlink()
 
-    site.start(cluster)
+    site.start(cluster, fails_over=extent == "one")
     site.check(filled(), refused)
 
 

@@ -88,7 +88,8 @@ static void on_done(struct job *j)
 		return;
 	}
 	if (err == TALLY_EFULL)
-		(void)request_fail(t->request, err,
+		err = request_fail(t->request,
+		    request_blob_full_error(t->request),
 		    "the disk for blobs is full (min_free_bytes) on this node or on too many voters; "
 		    "free space there, "
 		    "or delete blobs, release them with `tally history purge PATH` or `tally history limits --bytes SIZE`, "

@@ -785,6 +785,7 @@ static int ensure_chunks(struct run *r)
 				? "a chunk of that version is lost; narrow the scope, or restore it from a backup"
 				: tally_err_text(err));
 	}
+	r->undo->lacks_blob_space = err == TALLY_EFULL;
 	/* The backup has its own copy. */
 	r->undo->is_outside =
 	    err == TALLY_ECORRUPT && *r->undo->backup.manifest.id;

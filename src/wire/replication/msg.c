@@ -207,6 +207,7 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 	tally_buf_le64(out, m->chunks_lost);
 	tally_buf_le64(out, m->disk_allowance);
 	tally_buf_le64(out, m->disk_index);
+	tally_buf_le64(out, m->blob_free_bytes);
 }
 
 static enum lineage_relation msg_get_relation(struct tally_reader *r)
@@ -318,6 +319,7 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.chunks_lost = rd_le64(&r);
 	m.disk_allowance = rd_le64(&r);
 	m.disk_index = rd_le64(&r);
+	m.blob_free_bytes = rd_le64(&r);
 	if (r.bad || m.copy_percent > 100)
 		return TALLY_ECORRUPT;
 	*out = m;

@@ -150,6 +150,7 @@ struct msg_status {
 	/* Bytes that writes may use on its disk,
 	 * after the entry at disk_index. */
 	uint64_t disk_allowance, disk_index;
+	uint64_t blob_free_bytes; /* see blob_free_bytes */
 };
 
 struct msg_read {

@@ -73,6 +73,7 @@ static struct msg_status a_status(void)
 	    .chunks_lost = 0x40,
 	    .disk_allowance = 0x42,
 	    .disk_index = 0x43,
+	    .blob_free_bytes = 0x44,
 	};
 
 	m.hashes[0].index = 0x21;
@@ -357,6 +358,7 @@ START_TEST(a_status_reads_back)
 	ck_assert_int_eq(out.cluster_clock_ms, 0x3a);
 	ck_assert_uint_eq(out.disk_allowance, 0x42);
 	ck_assert_uint_eq(out.disk_index, 0x43);
+	ck_assert_uint_eq(out.blob_free_bytes, 0x44);
 	ck_assert_str_eq(out.name, "n1");
 	ck_assert_str_eq(out.alarms[0].message, "by 2 s");
 }
@@ -380,8 +382,8 @@ START_TEST(a_full_status_reads_back)
 	ck_assert_uint_eq(out.nlags, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(out.nplaces, MSG_MEMBERS_MAX);
 	ck_assert_uint_eq(strlen(out.places[63].address), MSG_ADDRESS_MAX);
-	/* One member too many, followed by the places and 91 bytes. */
-	b.p[b.len - 91 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
+	/* One member too many, followed by the places and 99 bytes. */
+	b.p[b.len - 99 - MSG_MEMBERS_MAX * (17 + MSG_ADDRESS_MAX) - 1]++;
 	ck_assert_int_eq(msg_status_decode(bytes(), &out), TALLY_ECORRUPT);
 }
 END_TEST
