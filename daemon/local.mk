@@ -318,6 +318,8 @@ libdaemon_a_SOURCES = \
 	daemon/status/prometheus.c \
 	daemon/status/relay.c \
 	daemon/status/relay.h \
+	daemon/status/space.c \
+	daemon/status/space.h \
 	daemon/status/status.c \
 	daemon/status/status.h \
 	daemon/status/trend_file.c \

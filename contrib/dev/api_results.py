@@ -81,6 +81,8 @@ SHAPES = {
     "MEMBER": """{id, name, address, version: string, role: voter|standby|spare,
         state: leader|follower|unknown, status, match_index, lag_entries, lag_ms, lag_verdict: string,
         last_contact_ms, rtt_us, copy_percent, clock_ms: integer?, chunks_missing: integer?}""",
+    "SPACE": """{keys: {used: integer, free: integer}, blobs: {used: integer, free: integer},
+        cache: {used: integer, free: integer}, entries: {used: integer, free: integer}}""",
     "STATUS": """{node_id, name, version: string, role, leader, leader_name, term, ready, reason,
         joining, uptime_s, members: integer, voters, healthy_voters, cluster_id, revision?,
         visible_revision, applied_index, visible_index, commit_index, last_index, state_hash,
@@ -88,7 +90,7 @@ SHAPES = {
         history: {changes: integer, bytes, max_bytes,
         max_age_s, oldest_s, changes_since?: string, blobs_since?: string},
         disk: {NAME: number}, blobs: {bytes, total_bytes: integer, backend: local|s3},
-        max_value_size, max_blob_size, max_inline_blob_size,
+        space?: SPACE, max_value_size, max_blob_size, max_inline_blob_size,
         blobs_grace_s, last_backup?: string, last_backup_age_s?, certificate_omits_node?: boolean,
         limiting_factor, failures_tolerated, max_lag_ms,
         max_lag_entries, timestamp, verdict: healthy|degraded|unavailable,
@@ -108,8 +110,8 @@ SHAPES = {
         history?: [SECOND], copies?: [{id, history: [SECOND]}]}""",
     "SECOND": """{time_ms, reads: number, writes: number, client_errors: number,
         server_errors: number, bytes, p50_ms: number?, p99_ms: number?}""",
-    "TENANT_STATUS": """{tenant, version: string, ready, store: {entries, bytes, max_bytes},
-        disk: {free_bytes}, max_value_size, max_blob_size, max_inline_blob_size,
+    "TENANT_STATUS": """{tenant, version: string, ready, space?: SPACE,
+        max_value_size, max_blob_size, max_inline_blob_size,
         blobs_grace_s}""",
 }
 SHAPES = {name: " ".join(text.split()) for name, text in SHAPES.items()}

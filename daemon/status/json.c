@@ -153,10 +153,8 @@ static void put_verdict(struct json_writer *w, const struct verdict *v)
 	json_end(w);
 }
 
-static void put_node(
-    struct json_writer *w, const char *key, const struct status *s)
+void status_put_node(const struct status *s, struct json_writer *w)
 {
-	json_object(w, key);
 	json_u64_str(w, "node_id", s->node.id);
 	json_str(w, "name", s->self->info.name);
 	json_str(w, "version", PACKAGE_VERSION);
@@ -180,16 +178,6 @@ static void put_node(
 	json_time(w, "timestamp", s->real_ns);
 	put_verdict(w, &s->verdict);
 	put_alarms(w, s);
-	json_end(w);
-}
-
-void status_put_node(const struct status *s, struct tally_buf *out)
-{
-	struct json_writer w;
-
-	json_init(&w, out);
-	put_node(&w, NULL, s);
-	(void)json_finish_line(&w);
 }
 
 /* --- /cluster */
@@ -356,7 +344,9 @@ void status_put_dashboard(const struct status *s,
 	struct json_writer w;
 
 	json_begin(&w, out);
-	put_node(&w, "node", s);
+	json_object(&w, "node");
+	status_put_node(s, &w);
+	json_end(&w);
 	if (s->is_started) {
 		json_bool(&w, "standalone", s->is_standalone);
 		put_cluster(&w, "cluster", s);

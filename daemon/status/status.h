@@ -129,7 +129,8 @@ struct status_extras {
 /* The views (doc/API.md) append to out, and report errors in out->err. These
  * need STATUS_VERDICT, except for the dashboard. */
 
-void status_put_node(const struct status *s, struct tally_buf *out);
+/* Adds its members to the open object instead. */
+void status_put_node(const struct status *s, struct json_writer *w);
 /* Needs s->is_started. */
 void status_put_cluster(const struct status *s, struct tally_buf *out);
 void status_put_dashboard(const struct status *s,

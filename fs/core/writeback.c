@@ -460,7 +460,6 @@ static void commit_due(struct writeback *w, tally_msec due_ms)
 static void *writeback_main(void *arg)
 {
 	struct writeback *w = arg;
-	struct remote_space unused;
 
 	(void)pthread_mutex_lock(&w->lock);
 	while (!w->is_stopping) {
@@ -471,8 +470,7 @@ static void *writeback_main(void *arg)
 		(void)tally_cond_wait_until(&w->wake, &w->lock,
 		    tally_clock_mono_ns() + (tally_nsec)TICK_MS * 1000000);
 		(void)pthread_mutex_unlock(&w->lock);
-		remote_space(
-		    w->fs->remote, &unused); /* updates the grace period */
+		remote_refresh(w->fs->remote); /* updates the grace period */
 		commit_due(w, tally_clock_mono_ms());
 		(void)pthread_mutex_lock(&w->lock);
 	}

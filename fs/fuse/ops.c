@@ -400,28 +400,47 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
 		    F_END);
 }
 
-/* This never waits, because df and monitoring agents call it. The disk limits
- * everything, and the store's size limit everything but blobs. */
+static double used_fraction(struct remote_usage u)
+{
+	return u.free < FS_BLOCK ? 1
+				 : (double)u.used / (double)(u.used + u.free);
+}
+
+static struct remote_usage usage_of(
+    const struct remote_space *s, enum inode_space space)
+{
+	if (space == SPACE_CACHE)
+		return s->cache;
+	if (space != SPACE_VIRTUAL)
+		return space == SPACE_BLOBS ? s->blobs : s->keys;
+	/* Monitoring reads only the mount point. */
+	return used_fraction(s->blobs) > used_fraction(s->keys) ? s->blobs
+								: s->keys;
+}
+
 static void ops_statfs(fuse_req_t req, fuse_ino_t id)
 {
+	const struct caller c = {.signalled = on_is_signalled, .arg = req};
 	struct statvfs st = {.f_bsize = FS_BLOCK,
 	    .f_frsize = FS_BLOCK,
 	    .f_namemax = TALLY_NAME_MAX};
 	struct fs *fs = fuse_req_userdata(req);
 	struct inode *n = inode_get(fs->inodes, id);
-	bool of_blobs = n && n->space == SPACE_BLOBS;
+	const enum inode_space space = n ? n->space : SPACE_VIRTUAL;
+	struct remote_usage usage;
 	struct remote_space s;
-	uint64_t left;
 
 	inode_put(fs->inodes, n);
-	remote_space(fs->remote, &s);
-	left = s.max_bytes > s.bytes ? s.max_bytes - s.bytes : 0;
-	if (of_blobs || left > s.disk_free)
-		left = s.disk_free;
-	st.f_bfree = st.f_bavail = st.f_ffree = st.f_favail = left / FS_BLOCK;
-	st.f_blocks =
-	    st.f_bfree + (of_blobs ? s.blob_bytes : s.bytes) / FS_BLOCK;
-	st.f_files = s.entries + st.f_ffree;
+	channel_pass_turn();
+	remote_space(fs->remote, &c, &s);
+	usage = usage_of(&s, space);
+	st.f_bfree = st.f_bavail = usage.free / FS_BLOCK;
+	st.f_blocks = st.f_bfree + usage.used / FS_BLOCK;
+	/* df(1) shows no percentage for a file system without blocks. */
+	if (s.is_known && !st.f_blocks)
+		st.f_blocks = 1;
+	st.f_ffree = st.f_favail = s.entries.free;
+	st.f_files = s.entries.used + s.entries.free;
 	(void)fuse_reply_statfs(req, &st);
 }
 

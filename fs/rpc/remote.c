@@ -34,6 +34,8 @@ enum {
 	POLL_SLOW_MS = 8000,  /* the deadline for a node that may be slow */
 	POLL_AWAY_MS = 250,   /* interval early in an outage */
 	POLL_SPACE_MS = 1000, /* maximum age of struct remote_space */
+	/* For newer figures. `tally lock` gives statfs(2) only a second. */
+	SPACE_WAIT_MS = 700,
 	FRESH_DEADLINE_MS = 1500,
 	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
 	DEFAULT_GRACE_S = 1200,
@@ -86,9 +88,10 @@ struct remote {
 	bool is_started;
 
 	pthread_mutex_t lock; /* protects the rest */
-	pthread_cond_t wake;
+	pthread_cond_t wake, polled;
 	bool wants_poll;
 	tally_msec polled_ms;
+	tally_msec space_due_ms; /* end of waits for this poll; 0 = none */
 	struct remote_space space;
 	struct role_check {
 		uint32_t uid;
@@ -137,6 +140,7 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	(void)snprintf(r->id, sizeof(r->id), "fs-%016" PRIx64, id);
 	(void)pthread_mutex_init(&r->lock, NULL);
 	tally_cond_init(&r->wake);
+	tally_cond_init(&r->polled);
 	*out = r;
 	return 0;
 }
@@ -149,6 +153,7 @@ void remote_free(struct remote *r)
 	job_pool_free(r->pool);
 	tally_close(r->t);
 	(void)pthread_cond_destroy(&r->wake);
+	(void)pthread_cond_destroy(&r->polled);
 	(void)pthread_mutex_destroy(&r->lock);
 	free(r->source);
 	free(r);
@@ -853,23 +858,28 @@ void remote_request_progress(
 
 /* --- the monitor thread */
 
+static struct remote_usage get_usage(const cJSON *space, const char *name)
+{
+	const cJSON *json = cJSON_GetObjectItem(space, name);
+
+	return (struct remote_usage){
+	    json_get_u64(json, "used"), json_get_u64(json, "free")};
+}
+
 static void apply_status(struct remote *r, const cJSON *status)
 {
-	const cJSON *store = cJSON_GetObjectItem(status, "store");
-	const cJSON *disk = cJSON_GetObjectItem(status, "disk");
+	const cJSON *space = cJSON_GetObjectItem(status, "space");
 	uint64_t max = json_get_u64(status, "max_value_size");
 	uint64_t max_blob = json_get_u64(status, "max_blob_size");
 	uint64_t grace = json_get_u64(status, "blobs_grace_s");
-	uint64_t unused = json_get_u64(disk, "free_bytes");
-	uint64_t reserve = json_get_u64(disk, "min_free_bytes");
 
 	(void)pthread_mutex_lock(&r->lock);
-	r->space = (struct remote_space){.bytes = json_get_u64(store, "bytes"),
-	    .max_bytes = json_get_u64(store, "max_bytes"),
-	    .entries = json_get_u64(store, "entries"),
-	    .blob_bytes =
-		json_get_u64(cJSON_GetObjectItem(status, "blobs"), "bytes"),
-	    .disk_free = unused > reserve ? unused - reserve : 0};
+	if (space) /* a node that is starting has none */
+		r->space = (struct remote_space){.is_known = true,
+		    .keys = get_usage(space, "keys"),
+		    .blobs = get_usage(space, "blobs"),
+		    .cache = get_usage(space, "cache"),
+		    .entries = get_usage(space, "entries")};
 	(void)pthread_mutex_unlock(&r->lock);
 	if (max && max <= TALLY_VALUE_HARD_MAX)
 		r->max_value = max;
@@ -971,6 +981,8 @@ static void *monitor_main(void *arg)
 		poll_status(r);
 		(void)pthread_mutex_lock(&r->lock);
 		r->polled_ms = tally_clock_mono_ms();
+		r->space_due_ms = 0;
+		(void)pthread_cond_broadcast(&r->polled);
 		if (!r->is_stopping && has_outage(r))
 			monitor_pause(r);
 	}
@@ -988,16 +1000,31 @@ void remote_start(struct remote *r)
 
 /* --- state */
 
-void remote_space(struct remote *r, struct remote_space *out)
+void remote_refresh(struct remote *r)
 {
+	const tally_msec now_ms = tally_clock_mono_ms();
 	bool is_old;
 
 	(void)pthread_mutex_lock(&r->lock);
-	*out = r->space;
-	is_old = tally_clock_mono_ms() - r->polled_ms >= POLL_SPACE_MS;
+	is_old = !r->space_due_ms && now_ms - r->polled_ms >= POLL_SPACE_MS;
+	if (is_old)
+		r->space_due_ms = now_ms + SPACE_WAIT_MS;
 	(void)pthread_mutex_unlock(&r->lock);
 	if (is_old)
 		request_poll(r);
+}
+
+/* Callers share one deadline, so a hung node delays a series of calls once. */
+void remote_space(
+    struct remote *r, const struct caller *c, struct remote_space *out)
+{
+	remote_refresh(r);
+	(void)pthread_mutex_lock(&r->lock);
+	while (tally_clock_mono_ms() < r->space_due_ms && !has_outage(r) &&
+	       !caller_is_signalled(c))
+		(void)tally_cond_wait_ms(&r->polled, &r->lock, DOUBT_MS);
+	*out = r->space;
+	(void)pthread_mutex_unlock(&r->lock);
 }
 
 void remote_set_slow(struct remote *r, bool is_slow)

@@ -183,15 +183,22 @@ void remote_changed(struct remote *r);
  * earlier one with the same idempotency key, has taken effect. */
 bool remote_leaves_outcome_open(int err);
 
-struct remote_space {
-	uint64_t bytes; /* used by the store */
-	uint64_t max_bytes;
-	uint64_t entries;
-	uint64_t blob_bytes;
-	uint64_t disk_free; /* on the node, less its reserve */
+struct remote_usage {
+	uint64_t used, free;
 };
 
-/* Get the last known usage, and have it updated in the background. */
-void remote_space(struct remote *r, struct remote_space *out);
+/* What this mount has used and can still write, in bytes or entries. */
+struct remote_space {
+	bool is_known;
+	struct remote_usage keys, blobs, cache, entries;
+};
+
+/* Have the space and the daemon's limits updated in the background, unless they
+ * are recent. */
+void remote_refresh(struct remote *r);
+/* Likewise, and get the space. Waits briefly for the update, unless
+ * there is an outage or c has a signal. */
+void remote_space(
+    struct remote *r, const struct caller *c, struct remote_space *out);
 
 #endif

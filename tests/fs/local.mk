@@ -88,6 +88,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_service.py \
 	tests/fs/test_signals.py \
 	tests/fs/test_size.py \
+	tests/fs/test_space.py \
 	tests/fs/test_survive.py \
 	tests/fs/test_timeout.py \
 	tests/fs/test_unlink_open.py \

@@ -101,7 +101,7 @@ test_the_configuration_and_figures_of_the_cluster_are_hidden() {
 		done
 	done
 	expect 200 "$shop" /status
-	expect_json '.ready and .store.entries == 1 and .max_value_size > 0 and .members == null'
+	expect_json '.ready and .space.entries.used == 1 and .max_value_size > 0 and .members == null'
 	expect 200 "$root" /metrics
 	grep -q '^tally_tenant_usage{tenant="bank",resource="entries"} 1$' "$work/out" || fail "no metric"
 	expect 200 "$monitor" /metrics

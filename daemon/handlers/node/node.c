@@ -12,6 +12,7 @@
 #include "daemon/handlers/tenant/account.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
+#include "daemon/status/space.h"
 #include "daemon/status/status.h"
 
 /* --- Health */
@@ -59,53 +60,45 @@ int handle_ping(struct request *r)
 	return reply_json_line(r);
 }
 
-/* The status for a confined API key: what a mount needs, with the tenant's
- * usage and quota in place of the store's. t is NULL while the node starts. */
-static int reply_tenant_status(struct request *r, struct store_txn *t)
+/* The status for a confined API key has only what a mount needs. */
+static void put_tenant_status(struct request *r)
 {
 	const struct status *s = readiness(r);
-	struct query_limits l = {0};
-	uint64_t max, used;
-	int err = t ? query_limits(t, r->client.tenant, &l) : 0;
 
-	if (err)
-		return err;
-	used = l.used[QUOTA_BYTES];
-	max = l.max[QUOTA_BYTES] ? l.max[QUOTA_BYTES]
-				 : used + s->conf->max_store_bytes;
-	json_bytes(reply_begin(r), "tenant", r->client.tenant);
+	json_bytes(&r->json, "tenant", r->client.tenant);
 	json_str(&r->json, "version", PACKAGE_VERSION);
 	json_bool(&r->json, "ready", !s->unready);
-	json_object(&r->json, "store");
-	json_u64(&r->json, "entries", l.used[QUOTA_ENTRIES]);
-	json_u64(&r->json, "bytes", used);
-	json_u64(&r->json, "max_bytes", max);
-	json_end(&r->json);
-	json_object(&r->json, "disk");
-	json_u64(&r->json, "free_bytes", max > used ? max - used : 0);
-	json_end(&r->json);
 	json_u64(&r->json, "max_value_size", s->conf->max_value_size);
 	json_u64(&r->json, "max_blob_size", s->conf->max_blob_size);
 	json_u64(&r->json, "max_inline_blob_size", BLOB_INLINE_MAX);
 	json_u64(&r->json, "blobs_grace_s", s->conf->blobs.grace_s);
-	return reply_json_line(r);
 }
 
 static int reply_status(struct request *r, bool is_current)
 {
-	struct status *s;
-	struct store_txn *t = NULL;
+	struct space_client client = {.is_confined = r->client.is_confined,
+	    .has_other_nodes = http_req_header(r->http, "x-tally-failover").p};
+	struct store_txn *t = NULL; /* while the node starts */
 	int err = r->host->parts.node ? host_snapshot(r->host, 0, 0, &t) : 0;
+	struct json_writer *w;
 
+	if (!err && t)
+		err = query_limits(t, r->client.tenant, &client.limits);
 	if (err)
 		return err;
-	if (r->client.is_confined)
-		return reply_tenant_status(r, t);
-	s = status_gather(
-	    r->host, STATUS_VERDICT, t, request_may_administer(r), &r->arena);
-	s->is_current = is_current;
-	status_put_node(s, &r->out);
-	return reply_json(r);
+	w = reply_begin(r);
+	if (r->client.is_confined) {
+		put_tenant_status(r);
+	} else {
+		struct status *s = status_gather(r->host, STATUS_VERDICT, t,
+		    request_may_administer(r), &r->arena);
+
+		s->is_current = is_current;
+		status_put_node(s, w);
+	}
+	if (t)
+		space_put(r->host, &client, w);
+	return reply_json_line(r);
 }
 
 int handle_status(struct request *r)

@@ -1,0 +1,271 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A full node stops no client that knows another, and df(1) shows what a client can write."""
+import contextlib
+import os
+import shutil
+import time
+
+import pytest
+from lock_clients import Libtally, Login, Python
+
+from tallytest import RAW, Cluster, Node, run, wait_for
+from tallytest.conditions import start_s3
+from tallytest.files import CREATE, get, opened, put
+from tallytest.mount import CHUNK, Mount
+from tallytest.namespace import unshare_mounts
+
+pytestmark = pytest.mark.root
+
+MIB = 1 << 20
+RESERVE = 4 * 8 * MIB + CHUNK  # for blobs
+CLIENTS = ["mount", "cli", "python"]
+if os.environ.get("enable_sanitizers", "no") == "no":  # or Python cannot load it
+    CLIENTS.append("libtally")
+
+
+def small_disk(sandbox, path):
+    path.mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=400M,mode=700", "none", path)
+    sandbox.callback(run, "umount", "--lazy", path)
+    return path
+
+
+@pytest.fixture(scope="module")
+def cluster(module_sandbox):
+    if not unshare_mounts():
+        pytest.skip("cannot create a mount namespace")
+    cluster = Cluster(module_sandbox, env={"TALLY_MIN_FREE_BYTES": "8M"}).keep_leader()
+    for node in cluster:
+        node.disk = small_disk(module_sandbox, node.dir / "disk")
+        node.data = node.disk / "data"
+    cluster.start()
+    cluster.key = module_sandbox.write("key", cluster[1].create_key())
+    return cluster
+
+
+def df(path):
+    """Return the used bytes, the available bytes and the percentage."""
+    line = run("df", "-B1", "--output=used,avail,pcent", path).out.splitlines()[1]
+    return tuple(int(word.rstrip("%")) for word in line.split())
+
+
+def free_bytes(node, space):
+    return node.api.get("/status").get("space", {}).get(space, {}).get("free", 1)
+
+
+@contextlib.contextmanager
+def filled(*nodes, left=RESERVE - MIB):
+    """By default, leave space for keys. The nodes may not have noticed when this yields."""
+    def fill(disk):  # this fails if the node takes more than `left` meanwhile
+        size = shutil.disk_usage(disk).free - left
+        return run("fallocate", "-l", size, disk / "filler", status=None).status == 0
+
+    for node in nodes:
+        wait_for(lambda: fill(node.disk), "a full disk")
+    try:
+        yield
+    finally:
+        for node in nodes:
+            (node.disk / "filler").unlink()
+        for node in nodes:
+            wait_for(lambda: free_bytes(node, "blobs"), "free space")
+
+
+def addresses(cluster, first):
+    """URLs would be tried in a random order."""
+    return ",".join(str(node.socket) for node in [first, *cluster.others(first)])
+
+
+def mount_all(sandbox, cluster, first):
+    return Mount(sandbox, first, "mount", f"keyfile={cluster.key}",
+                 source=addresses(cluster, first)).start()
+
+
+@contextlib.contextmanager
+def writer(client, sandbox, cluster, first):
+    """Yield a function that stores a text under a name, for a client that begins with `first`."""
+    login = Login(addresses(cluster, first), str(cluster.key), None)
+    if client == "mount":
+        mount = mount_all(sandbox, cluster, first)
+        yield lambda name, text: put(f"{mount}{name}", text.encode())
+    elif client == "cli":
+        yield lambda name, text: run("tally", "-s", login.nodes, "-k", cluster.key, "set", name, "-",
+                                     input=text)
+    else:
+        with {"python": Python, "libtally": Libtally}[client].open(login) as library:
+            yield library.write
+
+
+def stored(node, name):
+    space, key = name[1:].split("/")
+    route = "blob/get" if space == "blobs" else "get"
+    return node.api.expect(200, "GET", f"{route}?key={key}&consistency=linearizable", Accept=RAW).text
+
+
+def random_text(size):
+    return os.urandom(size // 2).hex()
+
+
+# --- Failover
+
+
+@pytest.mark.parametrize("size", [10, 3 * CHUNK])
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_client_leaves_a_node_without_space_for_blobs(sandbox, cluster, client, size):
+    full, text = cluster.followers()[0], random_text(size)
+    with writer(client, sandbox, cluster, full) as write, filled(full):
+        write("/blobs/new", text)
+        assert all(stored(node, "/blobs/new") == text for node in cluster)
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_a_full_data_disk_stops_no_client(sandbox, cluster, role):
+    full = cluster.leader() if role == "leader" else cluster.followers()[0]
+    with contextlib.ExitStack() as stack:
+        writers = [stack.enter_context(writer(client, sandbox, cluster, full)) for client in CLIENTS]
+        stack.enter_context(filled(full, left=MIB))
+
+        def write_all():
+            """Continue until the cluster has adapted, and once more."""
+            has_adapted = ("disk_full" in full.api.get("/status")["alarms"] and
+                           cluster.leader() != full)
+            for write in writers:
+                write("/keys/new", text := random_text(10))
+                assert stored(full, "/keys/new") == text
+            return has_adapted
+
+        wait_for(write_all)
+        for write in writers:
+            write("/blobs/new", text := random_text(10))
+            assert stored(full, "/blobs/new") == text
+
+
+def test_an_upload_continues_on_another_node(sandbox, cluster):
+    full, data = cluster.followers()[0], os.urandom(6 * CHUNK)
+    mount, before = mount_all(sandbox, cluster, full), shutil.disk_usage(full.disk).used
+    with opened(f"{mount}/blobs/upload", CREATE) as fd:
+        os.write(fd, data[:3 * CHUNK])
+        wait_for(lambda: shutil.disk_usage(full.disk).used >= before + 2 * CHUNK, "the first chunks")
+        with filled(full):
+            os.write(fd, data[3 * CHUNK:])
+            os.fsync(fd)
+    assert cluster.leader().api.expect(200, "GET", "blob/get?key=upload", Accept=RAW).body == data
+
+
+def test_a_revert_leaves_a_node_that_cannot_store_the_old_chunks(sandbox, cluster):
+    full, other = cluster.followers()
+    old = random_text(1000)
+    with filled(full):
+        for text in old, "new":
+            other.tally("set", "/blobs/reverted", text)
+        revision = other.api.get("/status")["revision"]
+        run("tally", "-s", addresses(cluster, full), "revert", revision, "--yes")
+        assert stored(other, "/blobs/reverted") == old
+
+
+@pytest.mark.parametrize("failover, status", [("refuse", 503), ("serve", 507), (None, 507)])
+def test_only_a_client_with_an_untried_node_is_sent_on(cluster, failover, status):
+    full, headers = cluster.followers()[0], {"X_Tally_Failover": failover} if failover else {}
+    with filled(full):
+        full.api.expect(status, "POST", "blob/set?key=sent", b"x", Content_Type=RAW, **headers)
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_without_a_majority_the_error_is_prompt(sandbox, cluster, count):
+    with contextlib.ExitStack() as stack:
+        writers = [stack.enter_context(writer(client, sandbox, cluster, cluster[1]))
+                   for client in CLIENTS]
+        mount = sandbox.dir / "mount"
+        put(mount / "blobs/log", b"old\n")
+        stack.enter_context(filled(*cluster.nodes[:count]))
+        began = time.monotonic()
+        for write in writers:
+            with pytest.raises(Exception, match="No space left on device|disk for blobs is full"):
+                write("/blobs/refused", random_text(10))
+        assert "No space left" in run("bash", "-c", f"echo x >>{mount}/blobs/log", status=1).err
+        assert time.monotonic() - began < 8
+        assert get(mount / "blobs/log") == b"old\n"
+
+
+# --- df
+
+
+def is_near(figure, expected):
+    return abs(figure - expected) <= MIB
+
+
+def test_df_shows_what_a_majority_can_take(sandbox, cluster):
+    first, second, third = cluster
+    everywhere = mount_all(sandbox, cluster, first)
+    only_first = Mount(sandbox, first, "single").start()
+    with filled(first), filled(second, left=RESERVE + 20 * MIB):
+        wait_for(lambda: is_near(df(f"{everywhere}/blobs")[1], 20 * MIB))
+        wait_for(lambda: df(f"{only_first}/blobs")[1:] == (0, 100))
+        assert df(only_first)[1:] == (0, 100)
+        assert df(f"{only_first}/keys")[1] > MIB
+
+
+def test_df_shows_an_empty_namespace_on_its_own_full_volume_as_full(sandbox, cluster):
+    disk = small_disk(sandbox, sandbox.dir / "disk")
+    node = Node(sandbox, env={"TALLY_MIN_FREE_BYTES": "8M", "TALLY_BLOBS_DIR": disk}).start()
+    node.disk, mount = disk, Mount(sandbox, node, "mount").start()
+    assert is_near(df(f"{mount}/blobs")[1], 400 * MIB - RESERVE)
+    with filled(node):
+        wait_for(lambda: df(f"{mount}/blobs")[1:] == (0, 100))
+        assert [df(f"{mount}/{name}")[2] for name in ("", "ctl")] == [100, 100]
+        assert df(f"{mount}/keys")[2] < 10
+
+
+def test_df_shows_the_rest_of_the_store(sandbox):
+    node = Node(sandbox, env={"TALLY_MAX_STORE_BYTES": "4M"}).start()
+    for n in range(3):
+        node.tally("set", f"key{n}", "-", input="x" * 1000000)
+    mount = Mount(sandbox, node, "mount").start()
+    wait_for(lambda: 70 <= df(mount)[2] <= 75)
+    assert df(mount)[1] == df(f"{mount}/keys")[1] == df(f"{mount}/cache")[1]
+    assert df(f"{mount}/blobs")[1] > 4 * MIB
+
+
+@pytest.mark.parametrize("client", ["readwrite", "readonly", "socket", "subdir"])
+def test_df_shows_the_rest_of_a_quota(sandbox, shared_node, client):
+    node, tenant = shared_node, f"tenant-{client}"
+    node.tally("tenant", "create", tenant)
+    node.api.post("admin/limits/set", {"tenant": tenant, "limits": {
+        "bytes_on_disk": 50 * MIB, "bytes_in_memory": 5 * MIB, "entries": 100}})
+    node.tally("-t", tenant, "set", "/blobs/dir/a", "-", input="x" * 10 * MIB, on_socket=True)
+    if client == "socket":
+        mount = Mount(sandbox, node, "mount", f"tenant={tenant}", source=node.socket)
+    else:
+        key = node.create_key("-t", tenant, "--role", client.replace("subdir", "readwrite"))
+        mount = Mount(sandbox, node, "mount", f"keyfile={sandbox.write('key', key)}",
+                      *["subdir=blobs/dir"] * (client == "subdir"))
+    mount.start()
+    wait_for(lambda: df(mount)[0] >= 10 * MIB)
+    rows = {"": (10, 40)}
+    if client != "subdir":
+        rows.update(keys=(10, 40), blobs=(10, 40), cache=(0, 5))
+    for name, expected in rows.items():
+        assert tuple(round(n / MIB) for n in df(f"{mount}/{name}")[:2]) == expected, name
+    assert (os.statvfs(mount).f_files, os.statvfs(mount).f_ffree) == (100, 99)
+
+
+def test_the_first_df_after_a_pause_is_current_and_none_hangs(sandbox, node):
+    mount = Mount(sandbox, node, "mount").start()
+    before, polled = df(f"{mount}/blobs")[0], time.monotonic()
+    node.tally("set", "/blobs/dump", "-", input=random_text(2 * CHUNK))
+    wait_for(lambda: node.metric("tally_blob_bytes") >= 2 * CHUNK and time.monotonic() > polled + 1.1)
+    used, polled = df(f"{mount}/blobs")[0], time.monotonic()
+    assert used >= before + 2 * CHUNK
+    with node.paused():
+        wait_for(lambda: time.monotonic() > polled + 1.1)
+        began = time.monotonic()
+        for _ in range(10):  # only the first may wait
+            assert df(f"{mount}/blobs")[0] == used
+        assert time.monotonic() - began < 5
+
+
+def test_the_disk_does_not_limit_a_bucket(sandbox):
+    node = Node(sandbox, env={"TALLY_BLOBS_BACKEND": "s3", "TALLY_BLOBS_S3": "s3://tally/blobs",
+                              **start_s3(sandbox)}).start()
+    mount = Mount(sandbox, node, "mount").start()
+    wait_for(lambda: df(f"{mount}/blobs")[1] == 1 << 50)
