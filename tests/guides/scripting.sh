@@ -4,7 +4,7 @@
 set -eu
 # shellcheck source=tests/guides/newcomer
 . "${top_srcdir:?}/tests/guides/newcomer"
-require curl jq
+require curl jq sqlite3
 
 {
 	cat <<-END
