@@ -93,6 +93,8 @@ libcore_a_SOURCES = \
 	src/blob/chunk.h \
 	src/blob/chunk_collect.c \
 	src/blob/chunk_priv.h \
+	src/blob/patch_file.c \
+	src/blob/patch_file.h \
 	src/fsm/effect.c \
 	src/fsm/effect.h \
 	src/fsm/entry/fsm_access.c \

@@ -74,8 +74,7 @@ SHAPES = {
         backups: boolean, owner?: string, expires?, last_used?, revoked?}""",
     "ENTITY": """{API_KEY..., key_uuid: string, root_api_key: string, data_scope_uuid: string,
         aliases: [string], usage: USAGE}""",
-    "USAGE": "{usage: {LIMIT: integer}, max_limits: {LIMIT: integer}, idempotency_s?: integer, "
-             "max_chunk_bytes?: integer}",
+    "USAGE": "{usage: {LIMIT: integer}, max_limits: {LIMIT: integer}, idempotency_s?: integer}",
     "SAMPLE": "number or {count: integer, sum: number, p50: number, p90: number, p99: number}",
     "ALARM": "{kind, node_id, name, message, action}",
     "MEMBER": """{id, name, address, version: string, role: voter|standby|spare,

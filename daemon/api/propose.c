@@ -95,7 +95,9 @@ static const char *refusal_text(const struct request *r, int err)
 	case TALLY_EUNKNOWN:
 		return "outcome unknown: read the entry, or repeat the request with the same idempotency key";
 	case TALLY_EAGAIN:
-		return "X-Tally-Abandoned is lower than in a lock request of the session; the write was not applied, try again";
+		return r->chunk_epoch && !r->headers.fence.abandoned
+			   ? "`tally gc` ran during the upload; the write was not applied, try again"
+			   : "X-Tally-Abandoned is lower than in a lock request of the session; the write was not applied, try again";
 	case TALLY_EBUSY:
 		return "too many writes are queued; this one was not applied, try again";
 	case TALLY_EXDEV:
@@ -123,15 +125,16 @@ int propose_fail_quota(struct request *r, const struct cmd_result *result)
 	static const struct {
 		const char *name, *usage_header, *limit_header;
 	} quotas[] = {
-	    [QUOTA_BYTES] = {"bytes_on_disk", "Disk-Usage", "Disk-Usage"},
+	    [QUOTA_BYTES] = {"bytes", "Disk-Usage", "Disk-Usage"},
 	    [QUOTA_ENTRIES] = {"entries", "Entries-Usage", "Entries"},
-	    [QUOTA_CACHE] = {"bytes_in_memory", "Memory-Usage", "Memory-Usage"},
-	    [QUOTA_EVENTS] = {"events_emitted", "Events", "Events"},
+	    [QUOTA_CACHE] = {"cache", "Memory-Usage", "Memory-Usage"},
+	    [QUOTA_EVENTS] = {"events", "Events", "Events"},
 	    [QUOTA_SUBSCRIBERS] = {"subscribers", "Subscribers", "Subscribers"},
+	    [QUOTA_CHURN] = {"churn", "Churn", "Churn"},
 	};
 	const enum quota q = result->limited;
 
-	if (q > QUOTA_SUBSCRIBERS)
+	if (q >= QUOTAS || !quotas[q].name)
 		return TALLY_EQUOTA;
 	reply_header(
 	    r, "X-Current-%s: %" PRIu64, quotas[q].usage_header, result->usage);
@@ -139,8 +142,14 @@ int propose_fail_quota(struct request *r, const struct cmd_result *result)
 	    r, "X-%s-Limit: %" PRIu64, quotas[q].limit_header, result->limit);
 	return request_fail(r, TALLY_EQUOTA,
 	    "quota exceeded: the tenant uses %" PRIu64 " of %" PRIu64
-	    " %s; reduce the usage or raise the limit (admin/limits/set)",
-	    result->usage, result->limit, quotas[q].name);
+	    " %s; %s, or raise the limit with `tally limits %s=NUMBER`",
+	    result->usage, result->limit,
+	    q == QUOTA_CHURN
+		? "bytes for replaced, deleted and unfinished blobs"
+	    : q == QUOTA_CACHE ? "bytes of cache"
+			       : quotas[q].name,
+	    q == QUOTA_CHURN ? "wait for blobs.grace" : "reduce the usage",
+	    quotas[q].name);
 }
 
 static int fail_newline(struct request *r, const struct cmd_result *result)
@@ -589,6 +598,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		cmd->idem = propose_idempotency_key(r);
 		cmd->fence = r->headers.fence;
 	}
+	cmd->chunk_epoch = r->chunk_epoch;
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->proposal.on_done = on_result;
 	w->proposal.grows = adds_data(r, cmd);

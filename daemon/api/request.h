@@ -136,6 +136,7 @@ struct request {
 	struct client client;
 	struct access access;
 	bool has_proposed;
+	uint64_t chunk_epoch; /* for its command; 0 = it needs no chunks */
 	struct args args;
 	struct tally_bytes named_tenant; /* by the arguments; may be empty */
 	enum tally_space space;

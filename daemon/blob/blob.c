@@ -122,8 +122,8 @@ enum blob_outage blob_outage(struct blob *b)
 		   : BLOB_NO_OUTAGE;
 }
 
-int blob_put_local(
-    struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
+int blob_put_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, struct tally_bytes patch)
 {
 	int err;
 
@@ -133,7 +133,8 @@ int blob_put_local(
 	 * file would replace that file, although the rest cannot be stored. */
 	if (!chunk_has_space(b->chunks, BLOB_CHUNK))
 		return TALLY_EFULL;
-	err = chunk_put_shared(b->chunks, hash, data);
+	err = patch.len ? chunk_put_patch(b->chunks, hash, data, patch)
+			: chunk_put(b->chunks, hash, data);
 	if (!err)
 		tracker_mark(b->tracker, hash, TRACKER_STORED);
 	return err;
@@ -169,76 +170,88 @@ struct peer_job {
 	struct transport_req *r;
 };
 
-/* Store the data of a peer's request m, given the hash computed here. */
-static int store_for_peer(struct blob *b, const struct msg_chunks *m,
-    struct tally_bytes data, const uint8_t hash[BLOB_HASH_LEN])
+/* Store a verified chunk for a peer. */
+static int store_for_peer(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, struct tally_bytes patch)
 {
 	int err;
 
-	if (memcmp(hash, m->hashes, BLOB_HASH_LEN) != 0)
-		return TALLY_ECORRUPT;
 	if (b->offload)
 		return offload_put(b->offload, hash, data, false);
 	err = blob_check_directory(b);
-	return err ? err : blob_put_local(b, hash, data);
+	return err ? err : blob_put_local(b, hash, data, patch);
 }
 
 static int serve_put(struct blob *b, const struct msg_chunks *m)
 {
-	uint8_t hash[BLOB_HASH_LEN];
-
 	if (m->n != 1 || m->data.len == 0 || m->data.len > BLOB_CHUNK)
 		return TALLY_EINVAL;
-	chunk_hash(m->data, hash);
-	return store_for_peer(b, m, m->data, hash);
+	return chunk_has_hash(m->data, m->hashes)
+		   ? store_for_peer(b, m->hashes, m->data, BLOB_NO_PATCH)
+		   : TALLY_ECORRUPT;
 }
 
 /* Fails with TALLY_ENOTFOUND without an intact base, since this worker must not
- * wait for another node. The peer then sends the whole chunk. */
-static int serve_patch(struct blob *b, const struct msg_chunks *m)
+ * wait for another node. The peer has hashed the result, so its checksum
+ * suffices. */
+static int store_patch(
+    struct blob *b, const struct msg_chunks *m, const struct patch_file *p)
 {
-	struct tally_reader in = tally_reader(m->data.p, m->data.len);
-	struct chunk_edit e = {
-	    .base = m->hashes + BLOB_HASH_LEN, .len = rd_le32(&in)};
-	uint8_t hash[BLOB_HASH_LEN], *buf;
+	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
 	uint32_t base_len;
 	int err;
 
-	e.extents = rd_bytes(&in, in.left);
-	if (m->n != 2 || in.bad || !chunk_edit_is_valid(&e))
-		return TALLY_EINVAL;
-	buf = tally_try_alloc(BLOB_CHUNK);
 	if (!buf)
 		return TALLY_ENOMEM;
-	err = blob_get_local(b, e.base, buf, &base_len);
+	err = b->offload
+		  ? offload_get(b->offload, p->edit.base, buf, &base_len)
+		  : chunk_get_fast(b->chunks, p->edit.base, buf, &base_len);
 	if (err == TALLY_ECORRUPT || err == TALLY_EIO)
-		tracker_mark_bad(b->tracker, e.base);
-	if (err) {
+		tracker_mark_bad(b->tracker, p->edit.base);
+	if (err)
 		err = TALLY_ENOTFOUND;
-	} else {
-		editor_apply(b->editor, &e, buf, base_len, hash);
-		err = store_for_peer(b, m, tally_bytes(buf, e.len), hash);
-	}
+	else if (!patch_file_apply(p, m->hashes, buf, base_len))
+		err = TALLY_ECORRUPT;
+	else
+		err = store_for_peer(
+		    b, m->hashes, tally_bytes(buf, p->edit.len), m->data);
 	free(buf);
 	return err;
 }
 
+static int serve_patch(struct blob *b, const struct msg_chunks *m)
+{
+	struct patch_file p;
+	int err = patch_file_decode(m->data, &p);
+
+	if (!err)
+		err = m->n == 1 ? store_patch(b, m, &p) : TALLY_EINVAL;
+	patch_file_fini(&p);
+	return err;
+}
+
+/* Reply with the chunk in its stored form, and a byte that names the form. */
 static int serve_get(
     struct blob *b, const struct msg_chunks *m, struct tally_buf *out)
 {
-	uint8_t *p = tally_buf_reserve(out, BLOB_CHUNK);
+	uint8_t *p = tally_buf_reserve(out, BLOB_CHUNK + 1);
+	struct tally_buf patch = tally_buf(PATCH_FILE_MAX);
 	uint32_t len = 0;
 	int err;
 
 	if (!p || m->n != 1)
 		return p ? TALLY_EINVAL : TALLY_ENOMEM;
-	err = b->offload ? offload_get(b->offload, m->hashes, p, &len)
-			 : chunk_get(b->chunks, m->hashes, p, &len);
+	err = b->offload
+		  ? offload_get(b->offload, m->hashes, p, &len)
+		  : chunk_get_patch(b->chunks, m->hashes, p, &len, &patch);
 	/* Only this tells the other members that the bucket has lost it. */
 	if (err == TALLY_ECORRUPT || err == TALLY_EIO ||
 	    (err == TALLY_ENOTFOUND && b->offload))
 		tracker_mark_bad(b->tracker, m->hashes);
-	out->len = len;
+	out->len = patch.len ? 0 : len;
+	tally_buf_put(out, patch.p, patch.len);
+	tally_buf_u8(out, patch.len > 0);
+	tally_buf_fini(&patch);
 	return err;
 }
 
@@ -422,6 +435,7 @@ int blob_start(
 	int err;
 
 	b->opts = *opts;
+	b->marked_epoch = blob_epoch(b);
 	b->editor = editor_new();
 	(void)pthread_mutex_init(&b->lock, NULL);
 	(void)pthread_mutex_init(&b->fetching, NULL);

@@ -31,6 +31,7 @@ enum {
 	BLOB_READ_AHEAD = 4,      /* chunks */
 	BLOB_TRANSFER_MS = 30000, /* timeout for transferring a chunk */
 	BLOB_QUERY_MS = 5000,     /* timeout for MSG_BLOB_HAVE */
+	BLOB_NOTICE_MS = 12000,   /* see blob_collect */
 };
 
 /* For clients, during BLOB_BUCKET_FAILING. */
@@ -116,13 +117,16 @@ int blob_put(struct blob *b, struct tally_bytes data,
 int blob_put_deferred(struct blob *b, struct tally_bytes data,
     uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
 /* Build the result of a valid edit in buf (BLOB_CHUNK bytes) and compute its
- * hash. Stores nothing. Fails like blob_get for the base. */
-int blob_edit(struct blob *b, const struct chunk_edit *e, uint8_t *buf,
-    uint8_t out_hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
-/* Like blob_put for the results of blob_edit. Members that have the base
- * receive only the edit. */
-int blob_put_edited(struct blob *b, const struct chunk_edit *e,
-    const uint8_t *buf, const uint8_t hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+ * hash. Unless it is to be stored whole, write its patch file to the empty
+ * out_patch; see chunk_make_patch for patch_base. Stores nothing. Fails like
+ * blob_get for the edited chunk. */
+int blob_edit(struct blob *b, const struct chunk_edit *e,
+    const uint8_t *patch_base, uint8_t *buf, uint8_t out_hash[BLOB_HASH_LEN],
+    struct tally_buf *out_patch) TALLY_MUST_CHECK;
+/* Like blob_put for the results of blob_edit. Every member stores it in the
+ * same form, so it takes the same space on each. */
+int blob_put_edited(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, struct tally_bytes patch) TALLY_MUST_CHECK;
 /* Restart the grace periods of the local replicas of l, for a reader. */
 void blob_touch(struct blob *b, const struct blob_list *l);
 /* Announce that a chunk will be read soon. Does not wait for it. */
@@ -139,10 +143,17 @@ int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 /* The same for part of a chunk; see chunk_get_range. */
 int blob_get_local_range(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     struct chunk_range range, uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
+/* Return the value for cmd.chunk_epoch. Get it before the chunks of the command
+ * are stored or passed to blob_ensure_quorum. Any thread; b may be NULL. */
+uint64_t blob_epoch(struct blob *b);
 /* Replicate the chunks of l to a majority of the voters where necessary, and
- * restart their grace periods. That includes those that blob_get rebuilds.
- * Fails like blob_put, or with TALLY_ECORRUPT if a chunk exists nowhere. */
+ * restart their grace periods. Fails like blob_put, or with TALLY_ECORRUPT if a
+ * chunk exists nowhere. */
 int blob_ensure_quorum(
+    struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
+/* Likewise, but first store those that the history retains only as patches.
+ * They are stored whole, so the caller has claimed them. */
+int blob_ensure_rebuilt(
     struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
 /* Fail with TALLY_EINVAL if the lengths of the chunks contradict l->size, or
  * like blob_get. With a bucket, only the last chunk is compared, since the
@@ -188,8 +199,15 @@ int blob_scrub_all(struct blob *b,
 /* Remove the chunks that have been unused for the grace period. Any thread that
  * may block. Fails with TALLY_EAGAIN without a quorum or while the directory
  * is not this node's, or with TALLY_EBUSY during blob_hold and while a member
- * is held for writes that this node lacks. */
+ * is held for writes that this node lacks.
+ *
+ * Two CMD_COLLECT that are BLOB_NOTICE_MS apart shorten that period. After each
+ * one, every node collects by itself. The second collection removes what the
+ * first found unused, unless it has been used since. */
 int blob_collect(struct blob *b, struct chunk_stats *out) TALLY_MUST_CHECK;
+/* Return the grace period that clients can count on now, in seconds. Between
+ * those two collections, it is BLOB_NOTICE_MS. Any thread. */
+unsigned blob_grace_s(struct blob *b);
 /* Suspend or resume garbage collection. Calls nest. Any thread. */
 void blob_hold(struct blob *b, bool is_held);
 /* Its two halves. The first does not block, and lets a running collection

@@ -31,10 +31,14 @@ struct blob {
 	pthread_mutex_t lock;
 	pthread_cond_t replied; /* a peer has replied */
 	unsigned holds;
-	unsigned patches; /* that some member has not replied to */
-	bool is_started;  /* the threads are running */
+	bool is_started; /* the threads are running */
 	pthread_t maintenance, tracker_thread;
 	pthread_mutex_t marking; /* one blob_collect at a time */
+	/* When the first collection after the latest CMD_COLLECT ended (0 =
+	 * none has), and the epoch that a majority confirmed after that, or
+	 * else the one at the start. Changed under marking. */
+	_Atomic tally_msec marked_ms;
+	_Atomic uint64_t marked_epoch;
 	pthread_mutex_t collecting;
 	pthread_mutex_t
 	    fetching;          /* one fetch at a time, to fit the peer queue */
@@ -51,10 +55,12 @@ int blob_check_directory(struct blob *b) TALLY_MUST_CHECK;
 /* Return whether this node reads no state older than revision: it has applied
  * that revision, and blob_hold is not in effect. */
 bool blob_is_idle(struct blob *b, uint64_t revision);
-/* Durably store a chunk on the local disk; see chunk_put. The caller checks
- * the directory first unless the chunk comes from another member. */
+/* Durably store a chunk on the local disk, whole if patch is empty; see
+ * chunk_put_patch. The caller checks the directory first unless the chunk comes
+ * from another member. */
 int blob_put_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
-    struct tally_bytes data) TALLY_MUST_CHECK;
+    struct tally_bytes data, struct tally_bytes patch) TALLY_MUST_CHECK;
+#define BLOB_NO_PATCH ((struct tally_bytes){NULL, 0})
 /* Append the le32 position of each of n chunks that this node's backend lacks,
  * and restart the grace periods of the others. */
 int blob_missing(struct blob *b, const uint8_t *hashes, uint32_t n,

@@ -10,12 +10,14 @@
 
 #include "base/mem.h"
 
-enum { RESULTS = 128 };
+enum { RESULTS = 128, UNDO_MAX = 8 << 10 };
 
 struct result {
 	uint8_t hash[BLOB_HASH_LEN];
 	uint8_t base[BLOB_HASH_LEN];
-	bool is_append;
+	bool has_undo;
+	uint32_t undo_len;
+	uint8_t undo[UNDO_MAX]; /* the extents that lead back to the base */
 	/* As bytes, because malloc does not provide the type's alignment. */
 	uint8_t state[sizeof(crypto_generichash_state)];
 };
@@ -55,13 +57,28 @@ static bool find(
 	return is_found;
 }
 
-bool editor_has_extended(struct chunk_editor *ed,
-    const uint8_t from[BLOB_HASH_LEN], const uint8_t to[BLOB_HASH_LEN])
+bool editor_get_undo(struct chunk_editor *ed, const uint8_t from[BLOB_HASH_LEN],
+    const uint8_t to[BLOB_HASH_LEN], size_t max, struct tally_buf *out)
 {
 	struct result r;
 
-	return find(ed, to, &r) && r.is_append &&
-	       !memcmp(r.base, from, BLOB_HASH_LEN);
+	if (!find(ed, to, &r) || !r.has_undo || r.undo_len > max ||
+	    memcmp(r.base, from, BLOB_HASH_LEN) != 0)
+		return false;
+	tally_buf_put(out, r.undo, r.undo_len);
+	return true;
+}
+
+static void save_undo(
+    const struct chunk_edit *e, struct tally_bytes base, struct result *r)
+{
+	struct tally_buf undo = tally_buf(UNDO_MAX);
+
+	r->has_undo = chunk_edit_invert(e, base, &undo);
+	r->undo_len = r->has_undo ? (uint32_t)undo.len : 0;
+	if (r->undo_len)
+		memcpy(r->undo, undo.p, undo.len);
+	tally_buf_fini(&undo);
 }
 
 void editor_apply(struct chunk_editor *ed, const struct chunk_edit *e,
@@ -70,15 +87,11 @@ void editor_apply(struct chunk_editor *ed, const struct chunk_edit *e,
 	const bool is_append =
 	    e->len >= base_len && chunk_patch_start(e->extents) >= base_len;
 	crypto_generichash_state state;
-	struct result previous, result = {.is_append = is_append};
+	struct result previous, result;
 	size_t hashed = 0;
-	int err;
 
-	if (e->len > base_len)
-		memset(buf + base_len, 0, e->len - base_len);
-	err = chunk_patch_apply(e->extents, buf);
-	tally_assert(!err);
-
+	save_undo(e, tally_bytes(buf, base_len), &result);
+	chunk_edit_apply(e, buf, base_len);
 	if (is_append && find(ed, e->base, &previous)) {
 		memcpy(&state, previous.state, sizeof(state));
 		hashed = base_len;

@@ -5,8 +5,10 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/blob/blob_priv.h"
@@ -17,14 +19,15 @@
 enum {
 	MAINT_TICK_MS = 1000,
 	MAINT_COLLECT_MAX_S = 600,
-	MAINT_MS_PER_S = 1000,
+	MAINT_PAUSE_AFTER_COUNT = 10, /* times its duration */
+	MAINT_WORTH_FREEING = 10,     /* a fraction of the blobs' space */
 };
 
 struct maintenance {
 	struct blob *blob;
-	uint8_t *buf;     /* one chunk */
-	bool is_migrated; /* reported as complete */
-	tally_msec collect_ms;
+	uint8_t *buf;                    /* one chunk */
+	bool is_migrated;                /* reported as complete */
+	tally_msec collect_ms, count_ms; /* when each is due */
 	struct blob_scrub scrub;
 };
 
@@ -150,15 +153,21 @@ static void assert_searchable(const struct tally_buf *hashes)
 /* A chunk's grace period runs while only the history retains it, so that
  * a purge frees the space when it would have been free without a history. */
 static int maint_sweep(struct blob *b, const struct tally_buf *used,
-    const struct tally_buf *current, struct chunk_stats *out)
+    const struct tally_buf *current, bool is_early, struct chunk_stats *out)
 {
-	const size_t n = current->len / BLOB_HASH_LEN;
+	struct chunk_collection what = {.current = tally_buf_bytes(current),
+	    .retained = tally_buf_bytes(used),
+	    .expired_ms =
+		tally_clock_mono_ms() - (tally_msec)b->opts.grace_s * MS_PER_S,
+	    .may_rewrite = !is_early && !b->offload};
 	struct chunk_stats s = {0};
 	bool is_held;
 	int err = 0;
 
 	assert_searchable(used);
 	assert_searchable(current);
+	if (is_early)
+		what.expired_ms = MAX(what.expired_ms, b->marked_ms);
 	pthread_mutex_lock(&b->collecting);
 	pthread_mutex_lock(&b->lock);
 	is_held = b->holds > 0;
@@ -166,9 +175,7 @@ static int maint_sweep(struct blob *b, const struct tally_buf *used,
 	if (!is_held)
 		err = blob_check_directory(b);
 	if (!is_held && !err)
-		err = chunk_collect(b->chunks, current->p, n,
-		    tally_buf_bytes(used),
-		    (tally_msec)b->opts.grace_s * MAINT_MS_PER_S, &s);
+		err = chunk_collect(b->chunks, &what, &s);
 	pthread_mutex_unlock(&b->collecting);
 	if (is_held || err)
 		return is_held ? TALLY_EBUSY : err;
@@ -178,17 +185,59 @@ static int maint_sweep(struct blob *b, const struct tally_buf *used,
 	return 0;
 }
 
+/* Return whether clients have had time to retain what was last found unused. */
+static bool has_given_notice(const struct blob *b)
+{
+	return b->marked_ms &&
+	       tally_clock_mono_ms() - b->marked_ms >= BLOB_NOTICE_MS;
+}
+
+unsigned blob_grace_s(struct blob *b)
+{
+	const bool is_short =
+	    b->marked_ms &&
+	    tally_clock_mono_ms() - b->marked_ms < 2 * BLOB_NOTICE_MS;
+
+	return is_short ? MIN(b->opts.grace_s, BLOB_NOTICE_MS / MS_PER_S)
+			: b->opts.grace_s;
+}
+
+/* The epoch that is confirmed here ends after marked_ms. A command of a later
+ * epoch has therefore touched its chunks since, and one of this epoch can no
+ * longer succeed once a later one has begun. */
+static int note_marks(struct blob *b)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	const int err = blob_catch_up(b);
+	const uint64_t epoch = blob_epoch(b);
+
+	if (err || epoch == UINT64_MAX)
+		return err ? err : TALLY_EIO;
+	b->marked_ms = now_ms;
+	b->marked_epoch = epoch;
+	return 0;
+}
+
 /* Collect against a confirmed state only; a stale one may lack references. */
 static int collect(struct blob *b, bool is_routine, struct chunk_stats *out)
 {
 	struct tally_buf used = tally_buf(BLOB_USED_MAX);
 	struct tally_buf current = tally_buf(BLOB_USED_MAX);
+	bool is_new_epoch;
+	uint64_t epoch;
 	int err;
 
 	pthread_mutex_lock(&b->marking);
-	err = blob_used(b, &used, &current);
+	err = blob_catch_up(b);
+	epoch = blob_epoch(b);
+	is_new_epoch = epoch != b->marked_epoch && epoch != UINT64_MAX;
 	if (!err)
-		err = maint_sweep(b, &used, &current, out);
+		err = blob_list_all(b, &used, &current);
+	if (!err)
+		err = maint_sweep(b, &used, &current,
+		    is_new_epoch && has_given_notice(b), out);
+	if (!err && is_new_epoch)
+		err = note_marks(b);
 	tally_buf_fini(&current);
 	tally_buf_fini(&used);
 	/* A hold must not keep a referenced chunk from getting a live copy. */
@@ -233,17 +282,22 @@ static bool blob_may_collect(struct blob *b)
 
 static void maint_collect(struct maintenance *k)
 {
-	const struct blob_opts *o = &k->blob->opts;
-	unsigned every_s = o->grace_s / 4;
-	tally_msec now = tally_clock_mono_ms();
+	struct blob *b = k->blob;
+	const unsigned every_s =
+	    MAX(MIN(b->opts.grace_s / 4, (unsigned)MAINT_COLLECT_MAX_S), 1U);
+	const tally_msec now_ms = tally_clock_mono_ms();
+	const bool is_requested =
+	    blob_epoch(b) != b->marked_epoch && blob_is_idle(b, 0);
 	struct chunk_stats stats = {0};
 	int err;
 
-	if (now < k->collect_ms || !blob_may_collect(k->blob))
+	/* That collection would give notice again, instead of removing. */
+	if (is_requested && b->marked_ms && !has_given_notice(b))
 		return;
-	every_s = every_s < MAINT_COLLECT_MAX_S ? every_s : MAINT_COLLECT_MAX_S;
-	k->collect_ms = now + (every_s ? every_s : 1) * MAINT_MS_PER_S;
-	err = collect(k->blob, true, &stats);
+	if (!is_requested && (now_ms < k->collect_ms || !blob_may_collect(b)))
+		return;
+	k->collect_ms = now_ms + every_s * MS_PER_S;
+	err = is_requested ? blob_collect(b, &stats) : collect(b, true, &stats);
 	if (err)
 		tally_log(TALLY_LOG_DEBUG, "chunk collection postponed",
 		    F_ERR(err), F_END);
@@ -251,19 +305,84 @@ static void maint_collect(struct maintenance *k)
 
 /* --- free space */
 
+/* Get the bytes on this node's disk for each enum chunk_use. */
+static int count_space(struct blob *b, struct chunk_stats *out)
+{
+	struct tally_buf used = tally_buf(BLOB_USED_MAX);
+	struct tally_buf current = tally_buf(BLOB_USED_MAX);
+	int err = blob_list_all(b, &used, &current);
+
+	if (!err)
+		err = chunk_collect(b->chunks,
+		    &(struct chunk_collection){
+			.current = tally_buf_bytes(&current),
+			.retained = tally_buf_bytes(&used),
+			.only_counts = true},
+		    out);
+	tally_buf_fini(&current);
+	tally_buf_fini(&used);
+	return err;
+}
+
+/* Name the least destructive step that makes a difference. */
+static const char *advise(
+    const struct chunk_stats *s, uint64_t other_bytes, uint64_t missing_bytes)
+{
+	const uint64_t enough =
+	    MAX(missing_bytes, s->bytes / MAINT_WORTH_FREEING);
+	const uint64_t *bytes = s->bytes_by_use;
+
+	if (bytes[CHUNK_UNUSED] >= enough)
+		return "run `tally gc`";
+	if (bytes[CHUNK_UNUSED] + bytes[CHUNK_RETAINED] >= enough)
+		return "lower `tally history limits` or run `tally -t TENANT history purge PATH`, then `tally gc`";
+	if (s->bytes <= missing_bytes)
+		return "remove other files, such as old backups";
+	return other_bytes > s->bytes
+		   ? "remove other files, such as old backups, or delete blobs"
+		   : "delete blobs";
+}
+
+static void raise_full_alarm(const struct blob *b, const struct chunk_stats *s)
+{
+	const uint64_t need = b->opts.min_free_bytes + BLOB_CHUNK;
+	struct tally_disk disk;
+	uint64_t other;
+
+	(void)tally_file_space(b->opts.directory.path, &disk, NULL);
+	other = disk.used_bytes - MIN(disk.used_bytes, s->bytes);
+	alarm_raise(ALARM_BLOB_DISK_FULL,
+	    "the disk for blobs is full: "
+	    "current blobs take %s, the history %s, data that awaits collection %s, and other files %s; %s",
+	    units_bytes((double)s->bytes_by_use[CHUNK_CURRENT]).text,
+	    units_bytes((double)s->bytes_by_use[CHUNK_RETAINED]).text,
+	    units_bytes((double)s->bytes_by_use[CHUNK_UNUSED]).text,
+	    units_bytes((double)other).text,
+	    advise(s, other, need - MIN(need, disk.free_bytes)));
+}
+
 /* The alarm disk_full does not cover this: uploads are refused well before
  * other writes, and blobs.dir may be on a volume of its own. */
-static void check_space(const struct blob *b)
+static void check_space(struct maintenance *k)
 {
+	const tally_msec start_ms = tally_clock_mono_ms();
+	struct blob *b = k->blob;
+	struct chunk_stats s;
+
 	/* Uploads to a bucket need no local space. */
-	if (b->offload)
-		return;
-	if (chunk_has_space(b->chunks, BLOB_CHUNK))
+	if (b->offload || chunk_has_space(b->chunks, BLOB_CHUNK)) {
 		alarm_clear(ALARM_BLOB_DISK_FULL);
-	else
+		return;
+	}
+	if (start_ms < k->count_ms)
+		return;
+	if (count_space(b, &s))
 		alarm_raise(ALARM_BLOB_DISK_FULL,
-		    "the disk for blobs is full: uploads must leave %s free",
-		    units_bytes((double)b->opts.min_free_bytes).text);
+		    "the disk for blobs is full, and cannot be read");
+	else
+		raise_full_alarm(b, &s);
+	k->count_ms = start_ms + MAINT_PAUSE_AFTER_COUNT *
+				     (tally_clock_mono_ms() - start_ms);
 }
 
 /* --- the thread */
@@ -278,7 +397,7 @@ void *blob_maintenance_main(void *blob)
 			continue;
 		if (k.blob->offload && !blob_owns_bucket(k.blob))
 			alarm_clear(ALARM_BUCKET_SHARED);
-		check_space(k.blob);
+		check_space(&k);
 		check_missing(&k);
 		maint_collect(&k);
 		blob_scrub_tick(k.blob, &k.scrub, k.buf);

@@ -291,8 +291,10 @@ int offload_missing(
 
 /* --- migration */
 
-/* A replica is removed only after a live copy has been read back. */
-static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
+/* A replica is removed only after a live copy has been read back. A base stays
+ * for the patches that have not been moved yet. */
+static int migrate_chunk(
+    struct offload *o, const uint8_t *hash, bool is_base, uint8_t *buf)
 {
 	uint32_t len = 0;
 	int err = bucket_get(o->bucket, hash, BUCKET_LIVE, buf, &len);
@@ -303,7 +305,7 @@ static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
 			err =
 			    bucket_get(o->bucket, hash, BUCKET_LIVE, buf, &len);
 	}
-	if (!err && chunk_touch(o->blob->chunks, hash) &&
+	if (!err && !is_base && chunk_touch(o->blob->chunks, hash) &&
 	    blob_check_directory(o->blob) == 0) {
 		/* Only a verified read from the bucket sets the length. */
 		tally_assert(len > 0);
@@ -319,6 +321,7 @@ static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
 int offload_migrate(
     struct offload *o, const uint8_t *hashes, size_t n, uint8_t *buf)
 {
+	struct tally_buf bases = tally_buf(BLOB_USED_MAX);
 	uint8_t *states;
 	size_t left = 0, first;
 	int err;
@@ -350,18 +353,24 @@ int offload_migrate(
 		left += states[i] == BUCKET_ABSENT;
 	}
 	metrics_set(METRIC_BLOB_MISSING, left);
+	if (left)
+		err = chunk_list_bases(o->blob->chunks, &bases);
 	/* Nodes start at different chunks, so that they share the uploads. */
 	first = randombytes_uniform((uint32_t)n);
-	for (size_t k = 0; k < n && !bucket_is_failing(o->bucket); k++) {
+	for (size_t k = err ? n : 0; k < n && !bucket_is_failing(o->bucket);
+	     k++) {
 		const size_t i = (first + k) % n;
+		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
 		int failed;
 
 		if (states[i] != BUCKET_ABSENT || blob_is_stopping(o->blob))
 			continue;
-		failed = migrate_chunk(o, hashes + i * BLOB_HASH_LEN, buf);
+		failed =
+		    migrate_chunk(o, hash, blob_is_among(&bases, hash), buf);
 		err = failed ? failed : err;
 		metrics_set(METRIC_BLOB_MISSING, left -= !failed);
 	}
+	tally_buf_fini(&bases);
 	free(states);
 	if (left) {
 		err = err ? err : TALLY_EAGAIN;

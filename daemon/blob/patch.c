@@ -83,23 +83,16 @@ static bool patch_make(struct blob *b, const uint8_t *hash, const uint8_t *base,
     uint8_t *buf, struct tally_buf *out)
 {
 	struct tally_buf extents = tally_buf(CHUNK_PATCH_BYTES_MAX);
+	const size_t max = CHUNK_PATCH_BYTES_MAX - out->len;
+	bool is_made = editor_get_undo(b->editor, hash, base, max, &extents);
 	uint32_t len, base_len;
-	bool is_made;
 
-	/* The patch that undoes an append is empty. */
-	if (editor_has_extended(b->editor, hash, base)) {
-		chunk_patch_put(
-		    &(struct chunk_patch){.hash = hash, .base = base}, out);
-		return true;
-	}
-	if (blob_get_local(b, hash, buf, &len) ||
-	    blob_get_local(b, base, buf + BLOB_CHUNK, &base_len))
-		return false;
-	is_made =
-	    chunk_patch_make(tally_bytes(buf, len),
-		tally_bytes(buf + BLOB_CHUNK, base_len),
-		MIN(len / 2, CHUNK_PATCH_BYTES_MAX - out->len), &extents) &&
-	    !extents.err;
+	if (!is_made && !blob_get_local(b, hash, buf, &len) &&
+	    !blob_get_local(b, base, buf + BLOB_CHUNK, &base_len))
+		is_made = chunk_patch_make(tally_bytes(buf, len),
+		    tally_bytes(buf + BLOB_CHUNK, base_len), MIN(len / 2, max),
+		    &extents);
+	is_made = is_made && !extents.err;
 	if (is_made)
 		chunk_patch_put(&(struct chunk_patch){hash, base,
 				    tally_buf_bytes(&extents)},
@@ -143,7 +136,6 @@ void blob_make_patches(struct blob *b, const struct blob_target *target,
 int blob_rebuild(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len)
 {
-	uint8_t is[BLOB_HASH_LEN];
 	struct history_chain chain;
 	struct store_txn *t;
 	uint32_t base_len;
@@ -161,7 +153,8 @@ int blob_rebuild(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	tally_buf_fini(&chain.patches);
 	if (err)
 		return err;
-	chunk_hash(tally_bytes(buf, chain.len), is);
 	*out_len = chain.len;
-	return memcmp(is, hash, sizeof(is)) == 0 ? 0 : TALLY_ECORRUPT;
+	return chunk_has_hash(tally_bytes(buf, chain.len), hash)
+		   ? 0
+		   : TALLY_ECORRUPT;
 }

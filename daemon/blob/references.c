@@ -6,6 +6,7 @@
 
 #include "daemon/metrics/metrics.h"
 #include "fsm/history/history.h"
+#include "fsm/query.h"
 #include "wire/record/stage.h"
 
 void blob_sort(struct tally_buf *hashes)
@@ -121,4 +122,17 @@ int blob_used(
 	int err = blob_catch_up(b);
 
 	return err ? err : blob_list_all(b, out, out_current);
+}
+
+uint64_t blob_epoch(struct blob *b)
+{
+	uint64_t epoch = UINT64_MAX; /* no command with this can succeed */
+	struct store_txn *t;
+
+	if (!b || store_begin_read(b->opts.store, &t))
+		return epoch;
+	if (query_chunk_epoch(t, &epoch))
+		epoch = UINT64_MAX;
+	store_abort(t);
+	return epoch;
 }

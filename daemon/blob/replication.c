@@ -23,7 +23,6 @@ enum {
 	PEER_POLL_MS = 10,
 	VISIBLE_POLL_NS = 100000, /* at first */
 	CANDIDATE_WAIT_MS = 1000, /* per chunk */
-	PATCHES_MAX = 8,          /* in transit */
 };
 
 struct blob_group;
@@ -40,12 +39,11 @@ struct blob_group {
 	struct blob *blob;
 	unsigned refs;
 	unsigned pending;
-	unsigned acks; /* successful replies with an empty body */
+	unsigned acks;    /* successful replies with an empty body */
+	unsigned lacking; /* replies of TALLY_ENOTFOUND */
 	unsigned n;
 	bool is_small;  /* need not queue behind the chunks in transit */
-	bool is_patch;  /* counts in blob.patches */
 	uint64_t index; /* result of a ReadIndex request */
-	struct tally_buf whole; /* the MSG_BLOB_PUT for a MSG_BLOB_PATCH */
 	struct blob_call calls[MSG_MEMBERS_MAX];
 };
 
@@ -65,8 +63,6 @@ static void group_unref(struct blob_group *g)
 		return;
 	for (unsigned i = 0; i < g->n; i++)
 		tally_buf_fini(&g->calls[i].reply);
-	tally_buf_fini(&g->whole);
-	g->blob->patches -= g->is_patch;
 	free(g);
 }
 
@@ -92,30 +88,10 @@ static void on_reply(int err, struct tally_bytes body, void *arg)
 	a->err = err ? err : a->reply.err;
 	g->pending--;
 	g->acks += !a->err && body.len == 0;
+	g->lacking += a->err == TALLY_ENOTFOUND;
 	(void)pthread_cond_broadcast(&b->replied);
 	group_unref(g);
 	pthread_mutex_unlock(&b->lock);
-}
-
-/* Send the whole chunk to a member that lacks the base. Do so even if a
- * majority has replied, or it would lack the base of the next patch too. Runs
- * on the peer thread. */
-static void on_patch_reply(int err, struct tally_bytes body, void *arg)
-{
-	struct blob_call *a = arg;
-
-	if (err != TALLY_ENOTFOUND) {
-		on_reply(err, body, a);
-		return;
-	}
-	transport_call(a->group->blob->opts.transport,
-	    &(struct transport_call){.id = a->id,
-		.is_bulk = true,
-		.type = MSG_BLOB_PUT,
-		.body = tally_buf_bytes(&a->group->whole),
-		.timeout_ms = BLOB_TRANSFER_MS,
-		.cb = on_reply,
-		.arg = a});
 }
 
 static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
@@ -128,7 +104,7 @@ static void group_call(struct blob_group *g, uint64_t id, enum msg_type type,
 	    .type = (uint16_t)type,
 	    .body = body,
 	    .timeout_ms = timeout_ms,
-	    .cb = type == MSG_BLOB_PATCH ? on_patch_reply : on_reply};
+	    .cb = on_reply};
 
 	pthread_mutex_lock(&b->lock);
 	a = &g->calls[g->n++];
@@ -214,128 +190,6 @@ static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
 	    &(struct msg_chunks){.n = n, .hashes = hashes, .data = data}, out);
 }
 
-/* Return true if g may send a patch. Each holds its whole chunk until the last
- * member replies, and no send queue limits that while a member is stalled. */
-static bool group_reserve_patch(struct blob_group *g)
-{
-	struct blob *b = g->blob;
-
-	pthread_mutex_lock(&b->lock);
-	g->is_patch = b->patches < PATCHES_MAX;
-	b->patches += g->is_patch;
-	pthread_mutex_unlock(&b->lock);
-	return g->is_patch;
-}
-
-/* Send the voters the edit that yields the chunk in g->whole. */
-static void send_patch(struct blob_group *g, const struct blob_voters *v,
-    const struct chunk_edit *e, const uint8_t hash[BLOB_HASH_LEN])
-{
-	uint8_t hashes[2 * BLOB_HASH_LEN];
-	struct tally_buf body;
-
-	memcpy(hashes, hash, BLOB_HASH_LEN);
-	memcpy(hashes + BLOB_HASH_LEN, e->base, BLOB_HASH_LEN);
-	peer_encode(&body, hashes, 2, tally_bytes(NULL, 0));
-	tally_buf_le32(&body, e->len);
-	tally_buf_put(&body, e->extents.p, e->extents.len);
-	for (unsigned i = 0; !body.err && i < v->n; i++)
-		group_call(g, v->ids[i], MSG_BLOB_PATCH, tally_buf_bytes(&body),
-		    BLOB_TRANSFER_MS);
-	tally_buf_fini(&body);
-}
-
-/* Send a chunk to the standbys that are about to become voters. */
-static void send_to_candidates(struct blob_group *g, struct tally_bytes body)
-{
-	struct peer_info m[MSG_MEMBERS_MAX];
-	size_t n = cluster_members(g->blob->opts.cluster, m);
-
-	for (size_t i = 0; i < n; i++)
-		if (m[i].is_candidate && m[i].role == MSG_ROLE_STANDBY)
-			group_call(
-			    g, m[i].id, MSG_BLOB_PUT, body, BLOB_TRANSFER_MS);
-}
-
-/* A candidate could never catch up with uploads that outrun its link, so large
- * ones wait for it, for a bounded time. edit yields data, or is NULL. */
-static int replicate(struct blob *b, struct tally_bytes data,
-    const uint8_t hash[BLOB_HASH_LEN], const struct chunk_edit *edit)
-{
-	struct blob_group *g, *candidates;
-	struct blob_voters v;
-	struct tally_buf body;
-	int err = blob_check_directory(b);
-
-	if (err)
-		return err;
-	g = group_new(b);
-	if (edit && !group_reserve_patch(g))
-		edit = NULL;
-	candidates = group_new(b);
-	peer_voters(b, &v);
-	if (b->opts.cluster && (v.n || v.has_standby)) {
-		peer_encode(&body, hash, 1, data);
-		for (unsigned i = 0; !body.err && !edit && i < v.n; i++)
-			group_call(g, v.ids[i], MSG_BLOB_PUT,
-			    tally_buf_bytes(&body), BLOB_TRANSFER_MS);
-		if (!body.err && v.has_standby)
-			send_to_candidates(candidates, tally_buf_bytes(&body));
-		if (!body.err && edit) {
-			g->whole = body;
-			send_patch(g, &v, edit, hash);
-		} else {
-			tally_buf_fini(&body);
-		}
-	}
-	err = blob_put_local(b, hash, data); /* in parallel */
-	if (!err && !group_wait(g, v.need, BLOB_TRANSFER_MS))
-		err = group_err(g);
-	if (!err && data.len == BLOB_CHUNK)
-		(void)group_wait(candidates, candidates->n, CANDIDATE_WAIT_MS);
-	group_free(candidates);
-	group_free(g);
-	return err;
-}
-
-int blob_put(
-    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
-{
-	chunk_hash(data, out_hash);
-	return b->offload ? offload_put(b->offload, out_hash, data, false)
-			  : replicate(b, data, out_hash, NULL);
-}
-
-int blob_put_deferred(
-    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
-{
-	chunk_hash(data, out_hash);
-	return b->offload ? offload_put(b->offload, out_hash, data, true)
-			  : replicate(b, data, out_hash, NULL);
-}
-
-int blob_edit(struct blob *b, const struct chunk_edit *e, uint8_t *buf,
-    uint8_t out_hash[BLOB_HASH_LEN])
-{
-	uint32_t base_len;
-	int err = blob_get(b, e->base, buf, &base_len);
-
-	if (!err)
-		editor_apply(b->editor, e, buf, base_len, out_hash);
-	return err;
-}
-
-int blob_put_edited(struct blob *b, const struct chunk_edit *e,
-    const uint8_t *buf, const uint8_t hash[BLOB_HASH_LEN])
-{
-	const struct tally_bytes data = tally_bytes(buf, e->len);
-
-	return b->offload ? offload_put(b->offload, hash, data, false)
-			  : replicate(b, data, hash, e);
-}
-
-/* --- fetching chunks */
-
 /* Call one member synchronously and append its reply to out. */
 static int peer_call_one(struct blob *b, uint64_t id, enum msg_type type,
     const struct tally_buf *body, struct tally_buf *out)
@@ -358,37 +212,271 @@ static int peer_call_one(struct blob *b, uint64_t id, enum msg_type type,
 	return err ? err : out->err;
 }
 
-static int fetch_from(struct blob *b, uint64_t id,
-    const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out)
+/* Send one member a MSG_BLOB_PUT or MSG_BLOB_PATCH, and wait for its reply. */
+static int send_one(struct blob *b, uint64_t id, enum msg_type type,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes bytes)
 {
-	uint8_t is[BLOB_HASH_LEN];
+	struct tally_buf body, none = tally_buf(TRANSPORT_MESSAGE_MAX);
+	int err;
+
+	peer_encode(&body, hash, 1, bytes);
+	err = peer_call_one(b, id, type, &body, &none);
+	tally_buf_fini(&body);
+	tally_buf_fini(&none);
+	return err;
+}
+
+/* Send a patch file to one member, after its base if the member lacks it. */
+static int send_patch(struct blob *b, uint64_t id,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes patch)
+{
+	const uint8_t *base = patch.p;
+	uint32_t len;
+	uint8_t *buf;
+	int err = send_one(b, id, MSG_BLOB_PATCH, hash, patch);
+
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	buf = tally_try_alloc(BLOB_CHUNK);
+	err = buf ? chunk_get_fast(b->chunks, base, buf, &len) : TALLY_ENOMEM;
+	if (!err)
+		err =
+		    send_one(b, id, MSG_BLOB_PUT, base, tally_bytes(buf, len));
+	free(buf);
+	return err ? err : send_one(b, id, MSG_BLOB_PATCH, hash, patch);
+}
+
+/* Wait until g has need acknowledgements, or a member that lacks the base of
+ * the patch could make up for a missing one. Returns its call, or NULL. */
+static struct blob_call *group_wait_for_lacking(
+    struct blob_group *g, unsigned need, tally_msec until_ms)
+{
+	struct blob *b = g->blob;
+	struct blob_call *found = NULL;
+
+	pthread_mutex_lock(&b->lock);
+	while (g->acks + g->lacking < need && g->pending &&
+	       peer_sleep(b, until_ms))
+		;
+	for (unsigned i = 0; g->acks < need && i < g->n; i++)
+		if (g->calls[i].err == TALLY_ENOTFOUND)
+			found = &g->calls[i];
+	pthread_mutex_unlock(&b->lock);
+	return found;
+}
+
+/* Wait until need of the members that g has called store the chunk. The others
+ * fetch it, and any base, once a blob refers to it. */
+static int wait_for_voters(struct blob_group *g, unsigned need,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes patch)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + BLOB_TRANSFER_MS;
+	struct blob *b = g->blob;
+	struct blob_call *a;
+
+	while ((a = group_wait_for_lacking(g, need, until_ms))) {
+		const int err =
+		    patch.len ? send_patch(b, a->id, hash, patch) : TALLY_EIO;
+
+		pthread_mutex_lock(&b->lock);
+		a->err = err == TALLY_ENOTFOUND ? TALLY_EIO : err;
+		g->lacking--;
+		g->acks += !err;
+		pthread_mutex_unlock(&b->lock);
+	}
+	return group_wait(g, need, 0) ? 0 : group_err(g);
+}
+
+/* Send a patch to the standbys, and a whole chunk to those that are about to
+ * become voters. */
+static void send_to_standbys(
+    struct blob_group *g, enum msg_type type, struct tally_bytes body)
+{
+	struct peer_info m[MSG_MEMBERS_MAX];
+	size_t n = cluster_members(g->blob->opts.cluster, m);
+
+	for (size_t i = 0; i < n; i++)
+		if (m[i].role == MSG_ROLE_STANDBY && !m[i].is_self &&
+		    (m[i].is_candidate || type == MSG_BLOB_PATCH))
+			group_call(g, m[i].id, type, body, BLOB_TRANSFER_MS);
+}
+
+/* A candidate could never catch up with uploads that outrun its link, so large
+ * ones wait for it, for a bounded time. patch yields data, or is empty. */
+static int replicate(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, struct tally_bytes patch)
+{
+	const enum msg_type type = patch.len ? MSG_BLOB_PATCH : MSG_BLOB_PUT;
+	struct blob_group *g, *standbys;
+	struct blob_voters v;
+	struct tally_buf body;
+	int err = blob_check_directory(b);
+
+	if (err)
+		return err;
+	g = group_new(b);
+	standbys = group_new(b);
+	peer_voters(b, &v);
+	if (b->opts.cluster && (v.n || v.has_standby)) {
+		peer_encode(&body, hash, 1, patch.len ? patch : data);
+		for (unsigned i = 0; !body.err && i < v.n; i++)
+			group_call(g, v.ids[i], type, tally_buf_bytes(&body),
+			    BLOB_TRANSFER_MS);
+		if (!body.err && v.has_standby)
+			send_to_standbys(
+			    standbys, type, tally_buf_bytes(&body));
+		tally_buf_fini(&body);
+	}
+	err = blob_put_local(b, hash, data, patch); /* in parallel */
+	if (err == TALLY_ENOTFOUND) /* the base has just been collected */
+		err = TALLY_EAGAIN;
+	if (!err)
+		err = wait_for_voters(g, v.need, hash, patch);
+	if (!err && data.len == BLOB_CHUNK && !patch.len)
+		(void)group_wait(standbys, standbys->n, CANDIDATE_WAIT_MS);
+	group_free(standbys);
+	group_free(g);
+	return err;
+}
+
+int blob_put(
+    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+{
+	chunk_hash(data, out_hash);
+	return b->offload ? offload_put(b->offload, out_hash, data, false)
+			  : replicate(b, out_hash, data, BLOB_NO_PATCH);
+}
+
+int blob_put_deferred(
+    struct blob *b, struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
+{
+	chunk_hash(data, out_hash);
+	return b->offload ? offload_put(b->offload, out_hash, data, true)
+			  : replicate(b, out_hash, data, BLOB_NO_PATCH);
+}
+
+int blob_edit(struct blob *b, const struct chunk_edit *e,
+    const uint8_t *patch_base, uint8_t *buf, uint8_t out_hash[BLOB_HASH_LEN],
+    struct tally_buf *out_patch)
+{
+	uint32_t base_len;
+	int err = blob_get(b, e->base, buf, &base_len);
+
+	if (!err)
+		editor_apply(b->editor, e, buf, base_len, out_hash);
+	if (!err && !b->offload)
+		chunk_make_patch(b->chunks, out_hash, tally_bytes(buf, e->len),
+		    e->base, patch_base, out_patch);
+	return err;
+}
+
+int blob_put_edited(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, struct tally_bytes patch)
+{
+	return b->offload ? offload_put(b->offload, hash, data, false)
+			  : replicate(b, hash, data, patch);
+}
+
+/* --- fetching chunks */
+
+/* A chunk that is being fetched. */
+struct fetch {
+	const uint8_t *hash;
+	uint8_t *buf; /* BLOB_CHUNK bytes */
+	uint32_t len;
+	int put; /* the result of storing it locally */
+};
+
+/* The returning volume may hide a copy in its mount point, but not the one that
+ * it was made from. */
+static int put_fetched(
+    struct blob *b, const struct fetch *f, struct tally_bytes patch)
+{
+	if (b->offload)
+		return 0;
+	return blob_directory_use(&b->opts.directory) == BLOB_DIRECTORY_FOREIGN
+		   ? TALLY_EIO
+		   : blob_put_local(
+			 b, f->hash, tally_bytes(f->buf, f->len), patch);
+}
+
+/* Get a chunk from member id. If that has it whole, it is copied to f->buf and
+ * out_patch stays empty. */
+static int fetch_file(
+    struct blob *b, uint64_t id, struct fetch *f, struct tally_buf *out_patch)
+{
 	struct tally_buf body;
 	int err;
 
-	peer_encode(&body, hash, 1, tally_bytes(NULL, 0));
-	tally_buf_reset(out);
-	err = peer_call_one(b, id, MSG_BLOB_GET, &body, out);
+	peer_encode(&body, f->hash, 1, tally_bytes(NULL, 0));
+	err = peer_call_one(b, id, MSG_BLOB_GET, &body, out_patch);
 	tally_buf_fini(&body);
 	if (err)
 		return err;
-	chunk_hash(tally_buf_bytes(out), is);
-	return out->len && out->len <= BLOB_CHUNK &&
-		       memcmp(is, hash, sizeof(is)) == 0
+	if (out_patch->len < 2 || --out_patch->len > BLOB_CHUNK)
+		return TALLY_ECORRUPT;
+	if (out_patch->p[out_patch->len])
+		return 0;
+	f->len = (uint32_t)out_patch->len;
+	memcpy(f->buf, out_patch->p, f->len);
+	tally_buf_reset(out_patch);
+	return chunk_has_hash(tally_bytes(f->buf, f->len), f->hash)
 		   ? 0
 		   : TALLY_ECORRUPT;
 }
 
-/* Try each member, starting with the previous source. *out_lost is false if any
- * was unreachable. The caller holds b->fetching. */
-static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
-    struct tally_buf *out, bool *out_lost)
+/* Build f from a patch file of member id, and have its base stored whole. */
+static int fetch_patched(
+    struct blob *b, uint64_t id, struct fetch *f, struct tally_bytes file)
+{
+	struct tally_buf other = tally_buf(TRANSPORT_MESSAGE_MAX);
+	struct fetch base = {.buf = f->buf};
+	struct patch_file p;
+	int err = patch_file_decode(file, &p);
+
+	base.hash = p.edit.base;
+	if (!err && blob_get_local(b, base.hash, base.buf, &base.len))
+		err = fetch_file(b, id, &base, &other);
+	if (!err && other.len)
+		err = TALLY_ECORRUPT;
+	if (!err) {
+		f->put = put_fetched(b, &base, BLOB_NO_PATCH);
+		f->len = p.edit.len;
+		chunk_edit_apply(&p.edit, f->buf, base.len);
+		if (!chunk_has_hash(tally_bytes(f->buf, f->len), f->hash))
+			err = TALLY_ECORRUPT;
+	}
+	tally_buf_fini(&other);
+	patch_file_fini(&p);
+	return err;
+}
+
+/* Fetch a chunk from member id, and store it in the same form. */
+static int fetch_from(struct blob *b, uint64_t id, struct fetch *f)
+{
+	struct tally_buf patch = tally_buf(TRANSPORT_MESSAGE_MAX);
+	int err = fetch_file(b, id, f, &patch);
+
+	f->put = 0;
+	if (!err && patch.len)
+		err = fetch_patched(b, id, f, tally_buf_bytes(&patch));
+	if (!err && !f->put)
+		f->put = put_fetched(b, f, tally_buf_bytes(&patch));
+	tally_buf_fini(&patch);
+	return err;
+}
+
+/* Try each member, starting with the previous source. Fails with TALLY_EAGAIN
+ * if any was unreachable, and otherwise with TALLY_ENOTFOUND. The caller holds
+ * b->fetching. */
+static int fetch_any(struct blob *b, struct fetch *f)
 {
 	int err = TALLY_EAGAIN;
 	struct peer_info m[MSG_MEMBERS_MAX];
 	const size_t n = cluster_members(b->opts.cluster, m);
+	bool is_lost = true;
 	size_t first = 0;
 
-	*out_lost = true;
 	for (size_t i = 0; i < n; i++)
 		if (m[i].id == b->fetched_from)
 			first = i;
@@ -397,59 +485,38 @@ static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 
 		if (p->is_self)
 			continue;
-		err = p->state == PEER_UNREACHABLE
-			  ? TALLY_EAGAIN
-			  : fetch_from(b, p->id, hash, out);
+		err = p->state == PEER_UNREACHABLE ? TALLY_EAGAIN
+						   : fetch_from(b, p->id, f);
 		if (!err)
 			b->fetched_from = p->id;
 		else if (err != TALLY_ENOTFOUND && err != TALLY_ECORRUPT)
-			*out_lost = false;
+			is_lost = false;
 	}
-	return err;
-}
-
-/* The returning volume may hide a copy in its mount point, but not the one that
- * it was made from. */
-static int put_fetched(
-    struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
-{
-	return blob_directory_use(&b->opts.directory) == BLOB_DIRECTORY_FOREIGN
-		   ? TALLY_EIO
-		   : blob_put_local(b, hash, data);
+	if (!err)
+		return 0;
+	return is_lost ? TALLY_ENOTFOUND : TALLY_EAGAIN;
 }
 
 /* *out_put receives the result of storing the chunk locally. */
 static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len, int *out_put)
 {
-	struct tally_buf got;
-	bool is_lost = false;
+	struct fetch f = {.hash = hash, .buf = buf};
 	int err;
 
-	*out_put = 0;
 	pthread_mutex_lock(&b->fetching);
 	/* Another thread may have fetched it while this one waited. */
 	err = chunk_touch(b->chunks, hash)
-		  ? chunk_get(b->chunks, hash, buf, out_len)
+		  ? chunk_get(b->chunks, hash, buf, &f.len)
 		  : TALLY_ENOTFOUND;
 	if (!err && !b->offload)
 		tracker_mark(b->tracker, hash, TRACKER_STORED);
-	if (err) {
-		tally_buf_init(&got, TRANSPORT_MESSAGE_MAX);
-		err = fetch_any(b, hash, &got, &is_lost);
-		if (!err) {
-			memcpy(buf, got.p, got.len);
-			*out_len = (uint32_t)got.len;
-			metrics_add(METRIC_BLOB_FETCHED, 1);
-		}
-		if (!err && !b->offload)
-			*out_put = put_fetched(b, hash, tally_buf_bytes(&got));
-		tally_buf_fini(&got);
-	}
+	if (err && !(err = fetch_any(b, &f)))
+		metrics_add(METRIC_BLOB_FETCHED, 1);
 	pthread_mutex_unlock(&b->fetching);
-	if (!err)
-		return 0;
-	return is_lost ? TALLY_ENOTFOUND : TALLY_EAGAIN;
+	*out_len = f.len;
+	*out_put = f.put;
+	return err;
 }
 
 int blob_fetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
@@ -530,25 +597,26 @@ static int quorum_send(struct blob *b, const struct blob_list *l, uint64_t id,
     struct tally_bytes missing, uint8_t *buf)
 {
 	struct tally_reader r = tally_reader(missing.p, missing.len);
-	struct tally_buf none = tally_buf(TRANSPORT_MESSAGE_MAX);
-	struct tally_buf body;
+	struct tally_buf patch = tally_buf(PATCH_FILE_MAX);
 	int err = 0;
 
 	while (!err && r.left) {
 		uint32_t i = rd_le32(&r), len = 0;
 		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
 
+		tally_buf_reset(&patch);
 		if (r.bad || i >= l->n)
 			err = TALLY_ECORRUPT;
 		if (!err)
-			err = chunk_get(b->chunks, hash, buf, &len);
-		if (err)
-			break;
-		peer_encode(&body, hash, 1, tally_bytes(buf, len));
-		err = peer_call_one(b, id, MSG_BLOB_PUT, &body, &none);
-		tally_buf_fini(&body);
+			err =
+			    chunk_get_patch(b->chunks, hash, buf, &len, &patch);
+		if (!err && patch.len)
+			err = send_patch(b, id, hash, tally_buf_bytes(&patch));
+		else if (!err)
+			err = send_one(
+			    b, id, MSG_BLOB_PUT, hash, tally_bytes(buf, len));
 	}
-	tally_buf_fini(&none);
+	tally_buf_fini(&patch);
 	return err;
 }
 
@@ -578,7 +646,7 @@ static int quorum_complete(struct blob *b, const struct blob_list *l,
 }
 
 static int quorum_fetch_local(
-    struct blob *b, const struct blob_list *l, uint8_t *buf)
+    struct blob *b, const struct blob_list *l, bool may_rebuild, uint8_t *buf)
 {
 	int err = 0;
 
@@ -588,14 +656,16 @@ static int quorum_fetch_local(
 
 		if (tracker_has(b->tracker, hash))
 			continue;
-		err = blob_rebuild(b, hash, buf, &len) == 0
-			  ? blob_put_local(b, hash, tally_bytes(buf, len))
+		err = may_rebuild && blob_rebuild(b, hash, buf, &len) == 0
+			  ? blob_put_local(
+				b, hash, tally_bytes(buf, len), BLOB_NO_PATCH)
 			  : blob_fetch(b, hash, buf, &len);
 	}
 	return err;
 }
 
-int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
+static int ensure_quorum(
+    struct blob *b, const struct blob_list *l, bool may_rebuild)
 {
 	struct blob_group *g;
 	struct blob_voters v;
@@ -612,7 +682,7 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 		return TALLY_ENOMEM;
 	err = blob_check_directory(b);
 	if (!err)
-		err = quorum_fetch_local(b, l, buf);
+		err = quorum_fetch_local(b, l, may_rebuild, buf);
 	peer_voters(b, &v);
 	if (!err && v.need) {
 		g = group_new(b);
@@ -628,6 +698,16 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 	free(buf);
 	/* TALLY_ENOTFOUND would suggest that the blob does not exist. */
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
+{
+	return ensure_quorum(b, l, false);
+}
+
+int blob_ensure_rebuilt(struct blob *b, const struct blob_list *l)
+{
+	return ensure_quorum(b, l, true);
 }
 
 static int check_length(struct blob *b, const uint8_t *hash, uint32_t expected)

@@ -304,9 +304,11 @@ static void node_report_disk(
 	else if (atomic_load(&n->disk_full))
 		alarm_raise(ALARM_DISK_FULL,
 		    "%s has %" PRIu64
-		    " bytes free; writes that add data are refused; "
-		    "deleting data helps with `tally history purge PATH` or `tally history limits --bytes SIZE`",
-		    n->opts.data_dir, now->free);
+		    " bytes free; writes that add data are refused; %s",
+		    n->opts.data_dir, now->free,
+		    now->live + now->free < n->opts.min_free_bytes
+			? "the store is too small to make a difference, so free space outside it"
+			: "deleting data helps with `tally history purge PATH` or `tally history limits --bytes SIZE`");
 	else
 		alarm_clear(ALARM_DISK_FULL);
 }

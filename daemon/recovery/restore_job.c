@@ -73,6 +73,7 @@ struct restore_job {
 	struct tally_buf part_tenant;
 	enum tally_space part_space;
 	unsigned part_chunks;
+	uint64_t chunk_epoch; /* when the part was begun */
 };
 
 static const struct tally_bytes none = {NULL, 0};
@@ -280,6 +281,7 @@ static int send_part(struct restore_job *j)
 			.space = (uint8_t)j->part_space,
 			.tenant = tally_buf_bytes(&j->part_tenant),
 			.idem = tally_bytes(idem, sizeof(idem)),
+			.chunk_epoch = j->chunk_epoch,
 			.undo.tree = {.is_for_restore = true,
 			    .id = j->commit.undo.tree.id,
 			    .parts = j->commit.undo.tree.parts++,
@@ -374,6 +376,8 @@ static int stage_item(
 
 	if (!err && j->part.len && !fits_part(j, key, record))
 		err = send_part(j);
+	if (!j->part.len)
+		j->chunk_epoch = blob_epoch(j->host->parts.blob);
 	if (!err && record.len)
 		err = entry_decode(record, &e);
 	if (err)

@@ -177,7 +177,7 @@ static bool must_hold_chunks(
 	if (sched->phase >= SCHEDULER_CANCELLED || !sched->is_active)
 		return false;
 	/* Scarce space is spent only on a base that is likely to succeed. */
-	if (disk_is_low(sched))
+	if (disk_is_low(sched) || !blob_free_bytes(sched->host->parts.blob))
 		return is_acting && !is_failing;
 	return is_acting || is_behind;
 }

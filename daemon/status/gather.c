@@ -182,6 +182,8 @@ static void gather_readiness(
 	const struct host_parts *p = &h->parts;
 
 	s->conf = h->opts.conf;
+	s->blob_grace_s =
+	    p->blob ? blob_grace_s(p->blob) : s->conf->blobs.grace_s;
 	s->uptime_s = (tally_clock_mono_ns() - h->start_ns) / NS_PER_S;
 	s->node.id = h->opts.node_id;
 	s->is_started = p->node != NULL;

@@ -123,7 +123,7 @@ static void put_storage(struct json_writer *w, const struct status *s)
 	json_u64(w, "max_value_size", s->conf->max_value_size);
 	json_u64(w, "max_blob_size", s->conf->max_blob_size);
 	json_u64(w, "max_inline_blob_size", BLOB_INLINE_MAX);
-	json_u64(w, "blobs_grace_s", s->conf->blobs.grace_s);
+	json_u64(w, "blobs_grace_s", s->blob_grace_s);
 }
 
 static void put_last_backup(struct json_writer *w, const struct status *s)

@@ -41,11 +41,15 @@ void space_put(
 	const uint64_t blobs_used =
 	    metrics_get(*h->opts.conf->blobs.s3 ? METRIC_BLOB_TOTAL_BYTES
 						: METRIC_BLOB_BYTES);
+	const uint64_t churn_max = c->limits.max[QUOTA_CHURN];
 	uint64_t blobs = host_majority_free_bytes(h, TALLY_SPACE_BLOBS);
 
 	/* The node that receives an upload must store it too. */
 	if (!c->has_other_nodes)
 		blobs = MIN(blobs, blob_free_bytes(h->parts.blob));
+	if (churn_max)
+		blobs = MIN(blobs,
+		    churn_max - MIN(churn_max, c->limits.used[QUOTA_CHURN]));
 	/* A blob also needs a record in the store. */
 	if (!keys)
 		blobs = 0;

@@ -69,6 +69,7 @@ struct status {
 	bool is_current;
 	struct history_state history;
 	uint64_t history_oldest_s, file_bytes, blob_bytes, blob_total_bytes;
+	unsigned blob_grace_s;
 	struct { /* see scheduler_last_backup */
 		bool is_known;
 		char id[BACKUP_ID_LEN + 1];

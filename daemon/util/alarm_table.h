@@ -33,7 +33,7 @@ X(REPAIRED, "repaired", "check the node's disk; then remove the named directory 
 X(CHUNK_MISSING, "chunk_missing", "wait while the node fetches them; if the number does not fall, check its log and its free space", .impact = ALARM_DEGRADES_VOTER)
 X(CHUNK_LOST, "chunk_lost", "start any member that is down; otherwise restore from a backup, upload again or delete the blobs that `tally blob lost` lists")
 X(BLOB_DIR, "blob_dir", "mount that node's volume for blobs; if it is permanently lost and no member can refill it, remove the file blobs-claim from the data directory")
-X(BLOB_DISK_FULL, "blob_disk_full", "free or add space on that node's disk for blobs; or delete blobs, release them with `tally history purge PATH`, and run `tally gc`")
+X(BLOB_DISK_FULL, "blob_disk_full", "follow the advice in the alarm, which changes with each step; or add space to that node's disk for blobs")
 X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same blobs.key_file; keys and cached blobs remain available")
 X(BUCKET_SHARED, "bucket_shared", "stop the copy; once its blobs are not needed, delete the objects below CLUSTER_ID/positions/ in blobs.s3")
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally backup status --archive`")

@@ -427,10 +427,10 @@ static int query_space(struct transfer *t, struct caller *c)
 {
 	struct space_query *q = list_of(t, struct space_query, transfer);
 	int err = remote_blob_space(t->remote, c, &q->space);
-	const bool is_unlimited = q->space.left == UINT64_MAX;
 
 	if (!err)
-		q->fs->unlimited_ms = is_unlimited ? tally_clock_mono_ms() : 0;
+		q->fs->unlimited_ms =
+		    q->space.is_unlimited ? tally_clock_mono_ms() : 0;
 	return err;
 }
 
@@ -447,7 +447,7 @@ static int prepare_edits(struct fs *fs, struct caller *c, struct inode *n)
 	struct space_query q = {
 	    .transfer = {.remote = fs->remote, .request = query_space},
 	    .fs = fs,
-	    .space = {.left = UINT64_MAX, .chunk_max = BLOB_CHUNK}};
+	    .space = {.left = UINT64_MAX}};
 	struct tally_attr attr;
 	const bool is_new = is_recent(b->created_ms) &&
 			    attr_cache_get(fs, n, &attr) &&
@@ -465,7 +465,7 @@ static int prepare_edits(struct fs *fs, struct caller *c, struct inode *n)
 		transfer_stop(&q.transfer);
 	}
 	b->created_ms = 0;
-	b->chunk_max = is_known ? q.space.chunk_max : BLOB_CHUNK;
+	b->is_at_churn_limit = is_known && q.space.is_at_churn_limit;
 	b->size_max = is_known && q.space.left < BLOB_SIZE_MAX
 			  ? chunk_list_of(b->base).size + q.space.left
 			  : UINT64_MAX;
@@ -503,16 +503,6 @@ static bool has_only_truncation(const struct blob *b)
 	       !b->edits.min_size;
 }
 
-/* Return true if the chunk that a write changes first would be refused. */
-static bool exceeds_chunk_max(
-    const struct blob *b, uint64_t offset, uint64_t end)
-{
-	const uint64_t size = MAX(end, pending_size(b->pending));
-
-	return offset < end &&
-	       blob_chunk_len(size, offset / BLOB_CHUNK) > b->chunk_max;
-}
-
 static int write_pending(
     struct fs *fs, struct caller *c, struct inode *n, struct file_write *w)
 {
@@ -527,18 +517,19 @@ static int write_pending(
 		return tally_fail(&c->msg, TALLY_ETOOBIG,
 		    "a blob is limited to %" PRIu64 " bytes (max_blob_size)",
 		    remote_max_blob(fs->remote));
-	if (b->is_dirty && ((end > old_size && end > b->size_max) ||
-			       exceeds_chunk_max(b, offset, end)))
+	if (b->is_dirty && end > old_size &&
+	    (end > b->size_max || b->is_at_churn_limit))
 		err = prepare_edits(fs, c, n); /* there may be space by now */
 	if (!err && end > old_size && end > b->size_max)
 		err = tally_fail(&c->msg, TALLY_EQUOTA,
 		    "the tenant's quota limits this blob to %" PRIu64
-		    " bytes; see limits.json",
+		    " bytes; reduce the usage, or raise the limit with `tally limits bytes=NUMBER`",
 		    b->size_max);
-	if (!err && !n->is_removed && exceeds_chunk_max(b, offset, end))
+	/* Overwrites continue, so that a database can be rolled back. */
+	if (!err && end > old_size && !n->is_removed && b->is_at_churn_limit)
 		err = tally_fail(&c->msg, TALLY_EQUOTA,
-		    "the tenant has changed too many blobs for its quota; "
-		    "try again when blobs.grace has passed, or raise bytes_on_disk");
+		    "the tenant has reached its limit for replaced, deleted and unfinished blobs; "
+		    "wait for blobs.grace, or raise the limit with `tally limits churn=NUMBER`");
 	if (!err)
 		err = pending_write(b->pending, c, offset, w->bytes, &w->done);
 	if (err) /* the next write checks again */

@@ -39,9 +39,9 @@ struct blob {
 	struct edits edits;
 	uint64_t opened_generation; /* at the last load_named() */
 	tally_msec created_ms;      /* with O_EXCL; 0 after the first check */
-	bool is_checked;    /* a quorum was seen since the last commit ... */
-	uint64_t size_max;  /* ... and the quota allowed this size */
-	uint64_t chunk_max; /* ... and a new chunk of this size */
+	bool is_checked;   /* a quorum was seen since the last commit ... */
+	uint64_t size_max; /* ... and the quota allowed this size */
+	bool is_at_churn_limit; /* ... or no growth at all */
 	bool has_failed;
 	bool is_owed; /* the edits were accepted before a removal was known */
 	bool is_in_doubt;    /* an attempt to commit them may have succeeded */

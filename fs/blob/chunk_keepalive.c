@@ -16,6 +16,7 @@ enum {
 	 * (daemon/handlers/blob/chunk_grant.h), so it is sent early. */
 	FIRST_MS = 1000,
 	RETRY_MS = 10000,
+	WATCH_MS = 3000,    /* between checks of the grace period */
 	WARNING_MS = 60000, /* between warnings */
 };
 
@@ -51,7 +52,8 @@ static void renew(struct chunk_keepalive *r, struct chunk_keepalive_entry *e)
 	int err =
 	    buf ? blob_list_decode(tally_bytes(buf->p, buf->len), &list) : 0;
 
-	e->due_ms = tally_clock_mono_ms() + interval_ms(r);
+	e->renewed_ms = tally_clock_mono_ms();
+	e->due_ms = e->renewed_ms + interval_ms(r);
 	list_del(&e->link);
 	list_add_tail(&r->entries, &e->link);
 	(void)pthread_mutex_unlock(&r->lock);
@@ -75,22 +77,37 @@ static void renew(struct chunk_keepalive *r, struct chunk_keepalive_entry *e)
 	}
 }
 
+/* Return an entry that is due, or else set the time of the next check. */
+static struct chunk_keepalive_entry *find_due(struct chunk_keepalive *r)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	const tally_msec every_ms = interval_ms(r);
+
+	r->wake_ms = now_ms + (list_empty(&r->entries) ? every_ms : WATCH_MS);
+	list_each(p, &r->entries)
+	{
+		struct chunk_keepalive_entry *e =
+		    list_of(p, struct chunk_keepalive_entry, link);
+
+		e->due_ms = MIN(e->due_ms, e->renewed_ms + every_ms);
+		if (e->due_ms <= now_ms)
+			return e;
+		r->wake_ms = MIN(r->wake_ms, e->due_ms);
+	}
+	if (!list_empty(&r->entries))
+		remote_refresh(r->remote);
+	return NULL;
+}
+
 static void *chunk_keepalive_main(void *arg)
 {
 	struct chunk_keepalive *r = arg;
 
 	(void)pthread_mutex_lock(&r->lock);
 	while (!r->is_stopping) {
-		const tally_msec now_ms = tally_clock_mono_ms();
-		struct chunk_keepalive_entry *e = NULL;
+		struct chunk_keepalive_entry *e = find_due(r);
 
-		r->wake_ms = now_ms + interval_ms(r);
-		for (struct list *p = r->entries.next;
-		     p != &r->entries && r->wake_ms > now_ms; p = p->next) {
-			e = list_of(p, struct chunk_keepalive_entry, link);
-			r->wake_ms = MIN(r->wake_ms, e->due_ms);
-		}
-		if (e && r->wake_ms <= now_ms)
+		if (e)
 			renew(r, e);
 		else
 			(void)tally_cond_wait_until(
@@ -131,6 +148,7 @@ void chunk_keepalive_add(struct chunk_keepalive *r,
 	*e = (struct chunk_keepalive_entry){.owner = r,
 	    .handle = h,
 	    .get_list = get_list,
+	    .renewed_ms = tally_clock_mono_ms(),
 	    .due_ms = tally_clock_mono_ms() + MIN(interval_ms(r), FIRST_MS)};
 	(void)pthread_mutex_lock(&r->lock);
 	list_add_tail(&r->entries, &e->link);

@@ -5,7 +5,9 @@
  * Once a blob is replaced or removed, the cluster retains its chunks for
  * blobs.grace. A thread restarts that period (blob/retain) for every open file,
  * four times per period. It does not need to know whether the blob has changed,
- * and the cluster does not need to know when a mount has crashed.
+ * and the cluster does not need to know when a mount has crashed. To free a
+ * full disk, a node shortens the period that it reports, so the thread also
+ * watches that.
  * Thread-safe. */
 #ifndef TALLY_FS_BLOB_CHUNK_KEEPALIVE_H
 #define TALLY_FS_BLOB_CHUNK_KEEPALIVE_H
@@ -21,7 +23,8 @@ struct chunk_keepalive_entry {
 	struct handle *handle;
 	chunk_keepalive_list_fn *get_list;
 	struct list link;
-	tally_msec due_ms;
+	tally_msec renewed_ms; /* or opened */
+	tally_msec due_ms;     /* unless the period becomes shorter */
 };
 
 struct chunk_keepalive *chunk_keepalive_new(struct remote *remote);

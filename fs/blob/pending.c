@@ -372,24 +372,55 @@ static int load(
 
 /* --- changes */
 
-static int shrink(struct pending *d, struct caller *c, uint64_t size)
+static int cut_in_memory(
+    struct pending *d, struct caller *c, uint64_t index, uint32_t len)
 {
-	size_t rest = size % BLOB_CHUNK;
-	int err = rest ? load(d, c, size / BLOB_CHUNK, false) : 0;
+	int err = load(d, c, index, false);
 
-	if (!err && rest)
-		err = make_whole(d, c, d->current);
 	if (!err)
+		err = make_whole(d, c, d->current);
+	if (!err) /* the load may have begun one */
 		err = finish_uploads(d, c);
 	if (err)
 		return err;
-	if (rest) {
-		fill(d->current, rest);
-		d->current->filled = rest;
-		/* If the blob grows again, the base would not yield zeros. */
-		d->current->base_len = 0;
-		set_dirty(d->current);
+	fill(d->current, len);
+	d->current->filled = len;
+	/* If the blob grows again, the base would not yield zeros. */
+	d->current->base_len = 0;
+	set_dirty(d->current);
+	return 0;
+}
+
+/* Shorten a chunk that is not being uploaded. If it is stored, a node does. */
+static int cut(
+    struct pending *d, struct caller *c, uint64_t index, uint32_t len)
+{
+	const struct chunk_edit e = {.base = hash_of(d, index), .len = len};
+	struct buffer *b = find(d, index);
+	uint8_t hash[BLOB_HASH_LEN];
+	const int err = b && b->is_dirty
+			    ? TALLY_ENOTFOUND
+			    : remote_chunk_patch(d->remote, c, &e, hash);
+
+	if (err == TALLY_ENOTFOUND) {
+		c->msg.text[0] = '\0';
+		return cut_in_memory(d, c, index, len);
 	}
+	if (!err)
+		memcpy(hash_of(d, index), hash, sizeof(hash));
+	if (!err && b)
+		clear(b);
+	return err;
+}
+
+static int shrink(struct pending *d, struct caller *c, uint64_t size)
+{
+	int err = finish_uploads(d, c);
+
+	if (!err && size % BLOB_CHUNK)
+		err = cut(d, c, size / BLOB_CHUNK, size % BLOB_CHUNK);
+	if (err)
+		return err;
 	for (struct buffer *b = d->buffers; b < d->buffers + BUFFERS; b++)
 		if (b->index >= blob_chunks(size))
 			clear(b);
@@ -582,18 +613,54 @@ int pending_read(struct pending *d, struct caller *c, uint64_t offset,
 	return err;
 }
 
+struct patch_job {
+	struct transfer transfer;
+	struct pending *pending;
+	struct buffer *buffer;
+};
+
+static int run_patch(struct transfer *t, struct caller *c)
+{
+	const struct patch_job *j = list_of(t, struct patch_job, transfer);
+
+	return try_patch(j->pending, c, j->buffer);
+}
+
+/* Like try_patch for the current buffer, and meanwhile for the others that fit.
+ * A database changes its header along with every page. */
+static int try_patches(struct pending *d, struct caller *c)
+{
+	struct patch_job jobs[BUFFERS];
+	int err, n = 0;
+
+	for (struct buffer *b = d->buffers; b < d->buffers + BUFFERS; b++) {
+		if (b == d->current || !b->is_dirty || !fits_patch(b))
+			continue;
+		jobs[n] = (struct patch_job){
+		    {.remote = d->remote, .request = run_patch}, d, b};
+		transfer_start(&jobs[n++].transfer);
+	}
+	err = try_patch(d, c, d->current);
+	for (int i = 0; i < n; i++) {
+		if (!err)
+			err = transfer_wait(&jobs[i].transfer, c);
+		transfer_stop(&jobs[i].transfer);
+	}
+	return err;
+}
+
 int pending_upload(struct pending *d, struct caller *c, struct blob_list *out)
 {
 	int err = cut_long_tail(d, c);
 	struct buffer *last = d->current;
 
+	if (!err)
+		err = try_patches(d, c);
 	for (struct buffer *b = d->buffers; !err && b < d->buffers + BUFFERS;
 	     b++)
 		if (b != last)
 			err = start_upload(d, c, b);
 	/* The current chunk stays in memory, for a writer that continues. */
-	if (!err)
-		err = try_patch(d, c, last);
 	if (!err && last->is_dirty) {
 		err = remote_chunk_put(
 		    d->remote, c, chunk_of(d, last), hash_of(d, last->index));

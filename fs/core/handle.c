@@ -185,14 +185,17 @@ int handle_check(struct caller *c, struct handle *h, bool clear)
 
 void handle_record_result(struct handle *h, const struct file_write *w, int err)
 {
+	const bool may_roll_back = (h->flags & O_ACCMODE) == O_RDWR;
+
 	inode_lock(h->inode);
 	if (w)
 		h->appends = w->appends;
 	if (w && !err)
 		h->writer = w->owner;
-	if (h->appends && err && err == h->error) {
-		if (w && h->writer && h->writer != w->owner)
+	if ((h->appends || may_roll_back) && err && err == h->error) {
+		if (w && (!h->appends || (h->writer && h->writer != w->owner)))
 			h->sync_error = err;
+		h->has_resumed = !h->appends;
 		h->error = 0;
 	}
 	inode_unlock(h->inode);
@@ -201,10 +204,11 @@ void handle_record_result(struct handle *h, const struct file_write *w, int err)
 int handle_check_close(
     struct caller *c, struct handle *h, uint64_t owner, int err)
 {
-	bool must_report;
+	bool must_report, is_last_report;
 
 	inode_lock(h->inode);
 	must_report = !h->appends;
+	is_last_report = h->has_resumed && !h->error;
 	/* A process that has merely inherited a log has lost nothing, and must
 	 * not consume the report that is due to the writer. */
 	if (!h->writer || h->writer == owner) {
@@ -215,7 +219,7 @@ int handle_check_close(
 	inode_unlock(h->inode);
 	if (err || !must_report || h->inode->is_obsolete)
 		return err;
-	return handle_check(c, h, false);
+	return handle_check(c, h, is_last_report);
 }
 
 bool handle_has_truncation(struct inode *n)

@@ -60,6 +60,7 @@ struct handle {
 	bool appends;    /* O_APPEND, as of the last write */
 	uint64_t writer; /* the last one's lock owner, until it closes; or 0 */
 	bool has_failed_close;       /* that process has received the error */
+	bool has_resumed;            /* with O_RDWR, after an error */
 	struct shared_buf *snapshot; /* the version being read, or NULL */
 	uint64_t own_generation; /* a later one that this mount has stored */
 	uint64_t grants; /* fs->grants when it was last brought up to date */
@@ -105,7 +106,10 @@ int handle_check(
 /* A lost append leaves no hole, so a log continues after an outage. The first
  * write(2) or fsync(2) that returns the error clears it. close(2) does not,
  * because shells ignore its result. If another process's write has cleared
- * it, the next fsync(2) still fails. */
+ * it, the next fsync(2) still fails.
+ *
+ * A database must be able to roll back, so the same holds with O_RDWR. There,
+ * the next fsync(2) or close(2) fails after any write has cleared the error. */
 
 /* Record the result of a write(2), or of an fsync(2) if w is NULL. */
 void handle_record_result(

@@ -470,6 +470,7 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 	struct remote_call k;
 
 	call_init(&k, "blob_chunk_set", NULL);
+	remote_target_u64(&k.target, "use_margin", 1);
 	call_body(&k, data);
 	return call_fini(&k, call_for_hash(r, c, &k, out_hash));
 }
@@ -575,24 +576,26 @@ int remote_commit(struct remote *r, struct caller *c,
 int remote_blob_space(
     struct remote *r, struct caller *c, struct remote_blob_space *out)
 {
-	uint64_t used, max;
+	const cJSON *usage, *limits;
+	uint64_t used, max, churn_max;
 	struct remote_call k;
 	cJSON *json;
 	int err;
 
 	call_init(&k, "limits", NULL);
 	err = call_for_json(r, c, &k, &json);
-	used =
-	    json_get_u64(cJSON_GetObjectItem(json, "usage"), "bytes_on_disk");
-	max = json_get_u64(
-	    cJSON_GetObjectItem(json, "max_limits"), "bytes_on_disk");
+	usage = cJSON_GetObjectItem(json, "usage");
+	limits = cJSON_GetObjectItem(json, "max_limits");
+	used = json_get_u64(usage, "bytes_on_disk");
+	max = json_get_u64(limits, "bytes_on_disk");
+	churn_max = json_get_u64(limits, "churn_bytes");
 	if (max)
 		out->left = max > used ? max - used : 0;
 	else
 		out->left = UINT64_MAX;
-	out->chunk_max = cJSON_HasObjectItem(json, "max_chunk_bytes")
-			     ? json_get_u64(json, "max_chunk_bytes")
-			     : BLOB_CHUNK;
+	out->is_at_churn_limit =
+	    churn_max && json_get_u64(usage, "churn_bytes") >= churn_max;
+	out->is_unlimited = !max && !churn_max;
 	cJSON_Delete(json);
 	return err;
 }

@@ -223,7 +223,8 @@ int remote_check_writer(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
 struct remote_blob_space {
 	uint64_t
 	    left; /* bytes in the tenant's quota; UINT64_MAX if it has none */
-	uint64_t chunk_max; /* bytes of the largest new chunk that it admits */
+	bool is_at_churn_limit;
+	bool is_unlimited; /* neither quota is set */
 };
 /* Find out how much the quota admits now. */
 int remote_blob_space(struct remote *r, struct caller *c,

@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
-#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -45,22 +44,6 @@ static int chunks_mkdir(const char *path, struct tally_errmsg *msg)
 	    "cannot create %s: %s", path, strerror(errno));
 }
 
-/* Remove a file, or a split chunk, that is not under a chunk's name. */
-static void chunk_remove_tmp(int dir, const char *name)
-{
-	int fd;
-
-	if (unlinkat(dir, name, 0) == 0)
-		return;
-	fd = openat(dir, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return;
-	(void)unlinkat(fd, CHUNK_BASE, 0);
-	(void)unlinkat(fd, CHUNK_TAIL, 0);
-	(void)close(fd);
-	(void)unlinkat(dir, name, AT_REMOVEDIR);
-}
-
 /* Remove the temporary files of interrupted writes. */
 static void chunks_clean(const char *tmp)
 {
@@ -71,7 +54,7 @@ static void chunks_clean(const char *tmp)
 		return;
 	while ((e = readdir(dir)))
 		if (*e->d_name != '.')
-			chunk_remove_tmp(dirfd(dir), e->d_name);
+			(void)unlinkat(dirfd(dir), e->d_name, 0);
 	(void)closedir(dir);
 }
 
@@ -111,19 +94,14 @@ void chunks_close(struct chunks *c)
 }
 
 void chunk_path(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
-    char out[CHUNK_PATH_MAX])
+    enum chunk_form form, char out[CHUNK_PATH_MAX])
 {
 	char hex[BLOB_HEX_LEN + 1];
 
 	blob_hex(hash, hex);
-	(void)snprintf(out, CHUNK_PATH_MAX, "%s/%.*s/%s", c->dir, CHUNK_DIR_LEN,
-	    hex, hex + CHUNK_DIR_LEN);
-}
-
-void chunk_part_path(
-    const char *path, const char *name, char out[CHUNK_PART_PATH_MAX])
-{
-	(void)snprintf(out, CHUNK_PART_PATH_MAX, "%s/%s", path, name);
+	(void)snprintf(out, CHUNK_PATH_MAX, "%s/%.*s/%s%s", c->dir,
+	    CHUNK_DIR_LEN, hex, hex + CHUNK_DIR_LEN,
+	    form == CHUNK_IS_PATCH ? CHUNK_PATCH_SUFFIX : "");
 }
 
 static void chunk_tmp_path(struct chunks *c, char out[CHUNK_PATH_MAX])
@@ -132,16 +110,18 @@ static void chunk_tmp_path(struct chunks *c, char out[CHUNK_PATH_MAX])
 	    (unsigned long long)++c->last_tmp);
 }
 
-/* Append the file to the *inout_len bytes in buf. */
-static int chunk_read_file(int fd, uint8_t *buf, uint32_t *inout_len)
+/* --- opening chunks */
+
+/* Read the file into buf, which has max bytes. */
+static int chunk_read_file(
+    int fd, uint8_t *buf, uint32_t max, uint32_t *out_len)
 {
-	uint32_t len = *inout_len;
+	uint32_t len = 0;
 	uint8_t more;
 
 	for (;;) {
-		ssize_t n = len < BLOB_CHUNK
-				? read(fd, buf + len, BLOB_CHUNK - len)
-				: read(fd, &more, 1);
+		ssize_t n = len < max ? read(fd, buf + len, max - len)
+				      : read(fd, &more, 1);
 
 		if (n < 0 && errno == EINTR)
 			continue;
@@ -149,72 +129,104 @@ static int chunk_read_file(int fd, uint8_t *buf, uint32_t *inout_len)
 			return TALLY_EIO;
 		if (n == 0)
 			break;
-		if (len == BLOB_CHUNK)
-			return TALLY_ECORRUPT; /* exceeds the chunk size */
+		if (len == max)
+			return TALLY_ECORRUPT;
 		len += (uint32_t)n;
 	}
-	*inout_len = len;
+	*out_len = len;
 	return 0;
 }
 
-/* The open files of a chunk. */
-struct chunk_files {
-	int base; /* -1 unless the chunk is split */
-	int tail; /* or the whole chunk; has the checksum */
-};
-
-static void chunk_files_close(const struct chunk_files *f)
+static int chunk_open_file(const struct chunks *c,
+    const uint8_t hash[BLOB_HASH_LEN], enum chunk_form form, int *out_fd)
 {
-	if (f->base >= 0)
-		(void)close(f->base);
-	if (f->tail >= 0)
-		(void)close(f->tail);
+	char path[CHUNK_PATH_MAX];
+
+	chunk_path(c, hash, form, path);
+	*out_fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (*out_fd >= 0)
+		return 0;
+	return errno == ENOENT ? TALLY_ENOTFOUND
+			       : chunk_err("cannot open a chunk", path);
 }
 
-/* Fails with TALLY_ECORRUPT if a file of a split chunk is missing. */
-static int chunk_files_open(const char *path, struct chunk_files *out)
+static bool chunk_is_whole(
+    const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC), err = 0;
-	struct stat st;
+	char path[CHUNK_PATH_MAX];
 
-	out->base = -1;
-	out->tail = fd;
-	if (fd < 0)
-		return errno == ENOENT ? TALLY_ENOTFOUND
-				       : chunk_err("cannot open a chunk", path);
-	if (fstat(fd, &st) || !S_ISDIR(st.st_mode))
-		return 0;
-	out->base = openat(fd, CHUNK_BASE, O_RDONLY | O_CLOEXEC);
-	out->tail =
-	    out->base < 0 ? -1 : openat(fd, CHUNK_TAIL, O_RDONLY | O_CLOEXEC);
-	if (out->tail < 0 && errno != ENOENT)
-		err = chunk_err("cannot open a chunk", path);
-	else if (out->tail < 0) /* it may have been removed just now */
-		err = access(path, F_OK) ? TALLY_ENOTFOUND : TALLY_ECORRUPT;
+	chunk_path(c, hash, CHUNK_IS_WHOLE, path);
+	return access(path, F_OK) == 0;
+}
+
+int chunk_find_base(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t out[BLOB_HASH_LEN])
+{
+	int fd, err = chunk_open_file(c, hash, CHUNK_IS_PATCH, &fd);
+	ssize_t n;
+
 	if (err)
-		chunk_files_close(out);
+		return err;
+	n = read(fd, out, BLOB_HASH_LEN);
+	if (n != BLOB_HASH_LEN)
+		err = n < 0 ? TALLY_EIO : TALLY_ENOTFOUND;
 	(void)close(fd);
 	return err;
 }
 
-static int chunk_read(
-    const struct chunk_files *f, uint8_t *buf, uint32_t *out_len)
-{
-	uint32_t len = 0;
-	int err = f->base < 0 ? 0 : chunk_read_file(f->base, buf, &len);
+/* An open chunk. */
+struct chunk_files {
+	int fd;                /* of the chunk if it is whole, or of its base */
+	struct tally_buf file; /* the patch file, or empty */
+	struct patch_file patch; /* decoded from that */
+};
 
-	if (!err)
-		err = chunk_read_file(f->tail, buf, &len);
-	if (!err)
-		*out_len = len;
-	return err;
+static void chunk_files_close(struct chunk_files *f)
+{
+	if (f->fd >= 0)
+		(void)close(f->fd);
+	tally_buf_fini(&f->file);
+	patch_file_fini(&f->patch);
 }
 
-/* The seed binds the checksum to the name, which exposes a misplaced file. */
-static void chunk_checksum(
-    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data, uint8_t out[8])
+/* Fails with TALLY_ECORRUPT if the base is missing. */
+static int chunk_open_patch(const struct chunks *c,
+    const uint8_t hash[BLOB_HASH_LEN], struct chunk_files *out)
 {
-	put_le64(out, XXH3_64bits_withSeed(data.p, data.len, get_le64(hash)));
+	uint32_t len = 0;
+	int fd, err = chunk_open_file(c, hash, CHUNK_IS_PATCH, &fd);
+
+	if (err)
+		return err;
+	err = tally_buf_reserve(&out->file, PATCH_FILE_MAX)
+		  ? chunk_read_file(fd, out->file.p, PATCH_FILE_MAX, &len)
+		  : TALLY_ENOMEM;
+	(void)close(fd);
+	out->file.len = len;
+	if (!err)
+		err =
+		    patch_file_decode(tally_buf_bytes(&out->file), &out->patch);
+	if (!err)
+		err = chunk_open_file(
+		    c, out->patch.edit.base, CHUNK_IS_WHOLE, &out->fd);
+	if (err)
+		chunk_files_close(out);
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
+static int chunk_files_open(const struct chunks *c,
+    const uint8_t hash[BLOB_HASH_LEN], struct chunk_files *out)
+{
+	int err;
+
+	*out = (struct chunk_files){.file = tally_buf(PATCH_FILE_MAX)};
+	err = chunk_open_file(c, hash, CHUNK_IS_WHOLE, &out->fd);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	err = chunk_open_patch(c, hash, out);
+	/* It may have been stored whole just now. */
+	return err && chunk_open_file(c, hash, CHUNK_IS_WHOLE, &out->fd) ? err
+									 : 0;
 }
 
 /* A failure only makes chunk_get_fast slower. */
@@ -223,35 +235,33 @@ static void chunk_save_checksum(
 {
 	uint8_t sum[8];
 
-	chunk_checksum(hash, data, sum);
+	put_le64(sum, chunk_checksum(hash, data));
 	(void)fsetxattr(fd, CHUNK_XATTR, sum, sizeof(sum), 0);
 }
 
 static bool chunk_matches_checksum(
     int fd, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
 {
-	uint8_t saved[8], sum[8];
+	uint8_t saved[8];
 
-	if (fgetxattr(fd, CHUNK_XATTR, saved, sizeof(saved)) != sizeof(saved))
-		return false;
-	chunk_checksum(hash, data, sum);
-	return memcmp(saved, sum, sizeof(sum)) == 0;
+	return fgetxattr(fd, CHUNK_XATTR, saved, sizeof(saved)) ==
+		   sizeof(saved) &&
+	       get_le64(saved) == chunk_checksum(hash, data);
 }
 
 /* --- writing */
 
-/* Create a file with the bytes of data from offset on. */
 static int chunk_write(const char *path, const uint8_t hash[BLOB_HASH_LEN],
-    struct tally_bytes data, size_t offset, bool is_durable)
+    enum chunk_form form, struct tally_bytes bytes, bool is_durable)
 {
 	int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	int err = 0;
 
 	if (fd < 0)
 		return chunk_err("cannot create a chunk", path);
-	chunk_save_checksum(fd, hash, data);
-	if (tally_file_write(
-		fd, tally_bytes(data.p + offset, data.len - offset)))
+	if (form == CHUNK_IS_WHOLE)
+		chunk_save_checksum(fd, hash, bytes);
+	if (tally_file_write(fd, bytes))
 		err = chunk_err("cannot write a chunk", path);
 	if (!err && is_durable && fsync(fd))
 		err = chunk_err("cannot sync a chunk", path);
@@ -307,81 +317,71 @@ static int chunk_restore_dirs(const struct chunks *c)
 	return tally_file_sync_dir(path);
 }
 
-bool chunk_unlink(struct chunks *c, const char *path)
-{
-	char tmp[CHUNK_PATH_MAX];
-
-	if (unlink(path) == 0)
-		return true;
-	if (errno != EISDIR)
-		return false;
-	chunk_tmp_path(c, tmp);
-	if (chunk_restore_dirs(c) || rename(path, tmp))
-		return false;
-	chunk_remove_tmp(AT_FDCWD, tmp);
-	return true;
-}
-
-/* Compare the chunk with data, which is cheaper than hashing or
+/* Compare the whole chunk with data, which is cheaper than hashing or
  * rewriting it. */
-static bool chunk_equals(const char *path, struct tally_bytes data)
+static bool chunk_equals(const struct chunks *c,
+    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
 {
-	struct chunk_files f;
 	uint32_t len = 0;
 	uint8_t *was;
 	bool same;
+	int fd;
 
-	if (chunk_files_open(path, &f))
+	if (chunk_open_file(c, hash, CHUNK_IS_WHOLE, &fd))
 		return false;
 	was = tally_try_alloc(BLOB_CHUNK);
-	same = was && chunk_read(&f, was, &len) == 0 && len == data.len &&
-	       memcmp(was, data.p, len) == 0;
+	same = was && chunk_read_file(fd, was, BLOB_CHUNK, &len) == 0 &&
+	       len == data.len && memcmp(was, data.p, len) == 0;
 	free(was);
-	chunk_files_close(&f);
+	(void)close(fd);
 	return same;
 }
 
-/* Rename the file tmp, which holds data, to path. A file cannot replace a split
- * chunk, so retain one that was stored concurrently and remove
- * a corrupt one. */
-static int chunk_rename(struct chunks *c, const char *tmp, const char *path,
-    struct tally_bytes data)
+static int chunk_store(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    enum chunk_form form, struct tally_bytes bytes, bool is_durable)
 {
-	if (rename(tmp, path) == 0)
-		return 0;
-	if (errno != EISDIR)
-		return chunk_err("cannot rename a chunk", tmp);
-	if (chunk_equals(path, data)) {
-		(void)unlink(tmp);
-		return 0;
-	}
-	(void)chunk_unlink(c, path);
-	return rename(tmp, path) ? chunk_err("cannot rename a chunk", tmp) : 0;
-}
-
-static int chunk_store(struct chunks *c, const char *path,
-    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data, bool is_durable)
-{
-	char tmp[CHUNK_PATH_MAX];
+	char path[CHUNK_PATH_MAX], tmp[CHUNK_PATH_MAX];
 	int err;
 
-	if (!chunk_has_space(c, data.len))
+	if (!chunk_has_space(c, bytes.len))
 		return TALLY_EFULL;
+	chunk_path(c, hash, form, path);
 	chunk_tmp_path(c, tmp);
 	err = chunk_restore_dirs(c);
 	if (!err)
-		err = chunk_write(tmp, hash, data, 0, is_durable);
+		err = chunk_write(tmp, hash, form, bytes, is_durable);
 	if (!err)
 		err = chunk_make_dir(c, path);
-	if (!err)
-		err = chunk_rename(c, tmp, path, data);
+	if (!err && rename(tmp, path))
+		err = chunk_err("cannot rename a chunk", tmp);
 	if (err) {
 		(void)unlink(tmp);
 		return err;
 	}
 	c->count++;
-	c->bytes += (int64_t)data.len;
-	return 0;
+	c->bytes += (int64_t)bytes.len;
+	return is_durable ? chunk_sync_dir(path) : 0;
+}
+
+static void chunk_remove_file(
+    struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], enum chunk_form form)
+{
+	char path[CHUNK_PATH_MAX];
+	struct stat st;
+
+	chunk_path(c, hash, form, path);
+	if (stat(path, &st) == 0 && unlink(path) == 0) {
+		c->count--;
+		c->bytes -= st.st_size;
+	}
+}
+
+static void chunk_renew(
+    struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], enum chunk_form form)
+{
+	pthread_mutex_lock(&c->lock);
+	chunk_restart_grace(c, hash, form);
+	pthread_mutex_unlock(&c->lock);
 }
 
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
@@ -391,214 +391,153 @@ int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 	int err;
 
 	tally_assert(data.len && data.len <= BLOB_CHUNK);
-	chunk_path(c, hash, path);
-	if (chunk_touch(c, hash) && chunk_equals(path, data))
-		return chunk_sync_dir(path);
-	err = chunk_store(c, path, hash, data, true);
-	return err ? err : chunk_sync_dir(path);
+	chunk_path(c, hash, CHUNK_IS_WHOLE, path);
+	chunk_renew(c, hash, CHUNK_IS_WHOLE);
+	err = chunk_equals(c, hash, data)
+		  ? chunk_sync_dir(path)
+		  : chunk_store(c, hash, CHUNK_IS_WHOLE, data, true);
+	if (!err)
+		chunk_remove_file(c, hash, CHUNK_IS_PATCH);
+	return err;
 }
 
-/* Link the base of the chunk at from into the directory tmp. Returns its
- * length, or 0 unless it is a proper prefix of data. */
-static size_t chunk_link_base(
-    const char *from, const char *tmp, struct tally_bytes data)
+int chunk_put_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, struct tally_bytes patch)
 {
-	char old[CHUNK_PART_PATH_MAX], base[CHUNK_PART_PATH_MAX];
-	struct stat st;
+	const uint8_t *base = patch.p;
 
-	chunk_part_path(from, CHUNK_BASE, old);
-	chunk_part_path(tmp, CHUNK_BASE, base);
-	/* A chunk that is not split is its own base. */
-	if (link(old, base) && link(from, base))
-		return 0;
-	if (stat(base, &st) || (size_t)st.st_size >= data.len ||
-	    !chunk_equals(base, tally_bytes(data.p, (size_t)st.st_size)))
-		return 0;
-	return (size_t)st.st_size;
-}
-
-/* Sync the link count of the base, and the directory tmp. After the sync of the
- * tail, a journaling file system has nothing left to write. */
-static bool chunk_sync_split(const char *tmp)
-{
-	char base[CHUNK_PART_PATH_MAX];
-	bool is_synced;
-	int fd;
-
-	chunk_part_path(tmp, CHUNK_BASE, base);
-	fd = open(base, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	is_synced = fsync(fd) == 0;
-	(void)close(fd);
-	return is_synced && tally_file_sync_dir(tmp) == 0;
-}
-
-/* Try to store data as a split chunk that shares the base of r, and charge r
- * for it. Each tail repeats the previous one, so a new base is due once the
- * tails have cost as much as it would. The caller syncs the parent of path. */
-static bool chunk_store_split(struct chunks *c, const char *path,
-    const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data,
-    struct chunk_recent *r)
-{
-	char from[CHUNK_PATH_MAX], tmp[CHUNK_PATH_MAX];
-	char tail[CHUNK_PART_PATH_MAX];
-	bool is_stored;
-	size_t base_len;
-
-	chunk_path(c, r->hash, from);
-	chunk_tmp_path(c, tmp);
-	chunk_part_path(tmp, CHUNK_TAIL, tail);
-	if (!chunk_has_space(c, data.len) || mkdir(tmp, 0700))
-		return false;
-	base_len = chunk_link_base(from, tmp, data);
-	r->spent += data.len - base_len + CHUNK_SPLIT_COST;
-	/* The rename fails if the chunk exists, in either form. */
-	is_stored = r->spent <= base_len &&
-		    !chunk_write(tail, hash, data, base_len, true) &&
-		    chunk_sync_split(tmp) && !chunk_make_dir(c, path) &&
-		    !rename(tmp, path);
-	if (!is_stored) {
-		chunk_remove_tmp(AT_FDCWD, tmp);
-		return false;
-	}
-	c->count++;
-	c->bytes += (int64_t)(data.len - base_len);
-	return true;
-}
-
-/* Find the recent chunk with this start, or else the oldest one. The caller
- * holds c->lock. */
-static struct chunk_recent *chunk_find_recent(struct chunks *c, uint64_t start)
-{
-	struct chunk_recent *oldest = c->recent;
-
-	for (struct chunk_recent *r = c->recent; r < c->recent + CHUNK_RECENT;
-	     r++) {
-		if (r->age && r->start == start)
-			return r;
-		if (r->age < oldest->age)
-			oldest = r;
-	}
-	return oldest;
-}
-
-int chunk_put_shared(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
-    struct tally_bytes data)
-{
-	char path[CHUNK_PATH_MAX];
-	struct chunk_recent r;
-	uint64_t start;
-	int err;
-
-	if (data.len < CHUNK_BASE_MIN || data.len >= BLOB_CHUNK)
+	/* An intact one may stay, but the patch must not extend its life. */
+	if (chunk_is_whole(c, hash) && !chunk_equals(c, hash, data))
 		return chunk_put(c, hash, data);
-	start = XXH3_64bits(data.p, CHUNK_BASE_MIN);
-	chunk_path(c, hash, path);
-	pthread_mutex_lock(&c->lock);
-	r = *chunk_find_recent(c, start);
-	pthread_mutex_unlock(&c->lock);
-	if (r.age && r.start == start && !chunk_touch(c, hash) &&
-	    chunk_store_split(c, path, hash, data, &r)) {
-		err = chunk_sync_dir(path);
-	} else {
-		r.spent = 0;
-		err = chunk_put(c, hash, data);
+	chunk_renew(c, hash, CHUNK_IS_PATCH);
+	chunk_renew(c, base, CHUNK_IS_WHOLE);
+	return chunk_is_whole(c, base)
+		   ? chunk_store(c, hash, CHUNK_IS_PATCH, patch, true)
+		   : TALLY_ENOTFOUND;
+}
+
+void chunk_make_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, const uint8_t like[BLOB_HASH_LEN],
+    const uint8_t *base, struct tally_buf *out)
+{
+	struct chunk_files f = {.fd = -1, .file = tally_buf(PATCH_FILE_MAX)};
+	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
+	uint32_t len;
+
+	if (chunk_open_patch(c, like, &f) ||
+	    (base && memcmp(base, f.patch.edit.base, BLOB_HASH_LEN) != 0)) {
+		patch_file_fini(&f.patch);
+		f.patch = (struct patch_file){
+		    .edit.base = base && chunk_is_whole(c, base) ? base : like};
+		f.file.len = 0;
 	}
-	if (err)
-		return err;
-	r.start = start;
-	memcpy(r.hash, hash, BLOB_HASH_LEN);
-	pthread_mutex_lock(&c->lock);
-	r.age = ++c->last_recent;
-	*chunk_find_recent(c, start) = r;
-	pthread_mutex_unlock(&c->lock);
-	return 0;
+	base = f.patch.edit.base;
+	if (!memcmp(hash, like, BLOB_HASH_LEN))
+		tally_buf_put(out, f.file.p, f.file.len);
+	else if (buf && memcmp(hash, base, BLOB_HASH_LEN) != 0 &&
+		 chunk_is_whole(c, base) && !chunk_get_fast(c, base, buf, &len))
+		(void)patch_file_make(hash, data, &f.patch, buf, len, out);
+	chunk_files_close(&f);
+	free(buf);
 }
 
 int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data)
 {
-	char path[CHUNK_PATH_MAX];
-
-	chunk_path(c, hash, path);
-	return chunk_store(c, path, hash, data, false);
+	return chunk_store(c, hash, CHUNK_IS_WHOLE, data, false);
 }
 
 void chunk_remove(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
-	char path[CHUNK_PATH_MAX];
-	struct stat st;
-
-	chunk_path(c, hash, path);
-	if (stat(path, &st) == 0 && chunk_unlink(c, path)) {
-		c->count--;
-		c->bytes -= st.st_size;
-	}
+	chunk_remove_file(c, hash, CHUNK_IS_WHOLE);
+	chunk_remove_file(c, hash, CHUNK_IS_PATCH);
 }
 
 /* --- reading */
 
+static bool chunk_is_patch(const struct chunks *c,
+    const uint8_t hash[BLOB_HASH_LEN], uint8_t out_base[BLOB_HASH_LEN])
+{
+	return !chunk_find_base(c, hash, out_base) &&
+	       chunk_is_whole(c, out_base);
+}
+
+/* In this order, because a patch is removed only after the chunk is whole. */
 bool chunk_exists(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
-	char path[CHUNK_PATH_MAX];
+	uint8_t base[BLOB_HASH_LEN];
 
-	chunk_path(c, hash, path);
-	return access(path, F_OK) == 0;
+	return chunk_is_patch(c, hash, base) || chunk_is_whole(c, hash);
 }
 
 uint64_t chunk_length(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
-	char path[CHUNK_PATH_MAX];
 	struct chunk_files f;
 	uint64_t len = 0;
 	struct stat st;
 
-	chunk_path(c, hash, path);
-	if (chunk_files_open(path, &f))
+	if (chunk_files_open(c, hash, &f))
 		return 0;
-	if (f.base >= 0 && fstat(f.base, &st) == 0)
-		len += (uint64_t)st.st_size;
-	if (fstat(f.tail, &st) == 0)
-		len += (uint64_t)st.st_size;
+	if (f.file.len)
+		len = f.patch.edit.len;
+	else if (fstat(f.fd, &st) == 0)
+		len = (uint64_t)st.st_size;
 	chunk_files_close(&f);
 	return len;
 }
 
 bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
-	bool exists;
+	uint8_t base[BLOB_HASH_LEN];
+	bool exists = true;
 
 	pthread_mutex_lock(&c->lock);
-	exists = chunk_exists(c, hash);
-	if (exists)
-		chunk_restart_grace(c, hash);
+	if (chunk_is_patch(c, hash, base)) {
+		chunk_restart_grace(c, hash, CHUNK_IS_PATCH);
+		chunk_restart_grace(c, base, CHUNK_IS_WHOLE);
+	} else if ((exists = chunk_is_whole(c, hash))) {
+		chunk_restart_grace(c, hash, CHUNK_IS_WHOLE);
+	}
 	pthread_mutex_unlock(&c->lock);
 	return exists;
 }
 
-static int chunk_load(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
-    bool is_fast, uint8_t *buf, uint32_t *out_len)
+/* Read and verify an open chunk. */
+static int chunk_read(const struct chunk_files *f,
+    const uint8_t hash[BLOB_HASH_LEN], bool is_fast, uint8_t *buf,
+    uint32_t *out_len)
 {
-	char path[CHUNK_PATH_MAX];
-	uint8_t is[BLOB_HASH_LEN];
 	struct tally_bytes data;
-	struct chunk_files f;
-	int err;
+	int err = chunk_read_file(f->fd, buf, BLOB_CHUNK, out_len);
 
-	chunk_path(c, hash, path);
-	err = chunk_files_open(path, &f);
 	if (err)
 		return err;
-	err = chunk_read(&f, buf, out_len);
-	data = tally_bytes(buf, err ? 0 : *out_len);
-	if (!err && !(is_fast && chunk_matches_checksum(f.tail, hash, data))) {
-		chunk_hash(data, is);
-		if (memcmp(is, hash, sizeof(is)) != 0)
-			err = TALLY_ECORRUPT;
-		else if (is_fast)
-			chunk_save_checksum(f.tail, hash, data);
-	}
+	if (f->file.len && !patch_file_apply(&f->patch, hash, buf, *out_len))
+		return TALLY_ECORRUPT;
+	if (f->file.len)
+		*out_len = f->patch.edit.len;
+	data = tally_bytes(buf, *out_len);
+	if (is_fast &&
+	    (f->file.len || chunk_matches_checksum(f->fd, hash, data)))
+		return 0;
+	if (!chunk_has_hash(data, hash))
+		return TALLY_ECORRUPT;
+	if (is_fast)
+		chunk_save_checksum(f->fd, hash, data);
+	return 0;
+}
+
+static int chunk_load(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    bool is_fast, uint8_t *buf, uint32_t *out_len, struct tally_buf *out_patch)
+{
+	struct chunk_files f;
+	int err = chunk_files_open(c, hash, &f);
+
+	if (err)
+		return err;
+	err = chunk_read(&f, hash, is_fast, buf, out_len);
+	if (!err && out_patch)
+		tally_buf_put(out_patch, f.file.p, f.file.len);
 	chunk_files_close(&f);
 	return err;
 }
@@ -606,13 +545,19 @@ static int chunk_load(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len)
 {
-	return chunk_load(c, hash, false, buf, out_len);
+	return chunk_load(c, hash, false, buf, out_len, NULL);
+}
+
+int chunk_get_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len, struct tally_buf *out_patch)
+{
+	return chunk_load(c, hash, false, buf, out_len, out_patch);
 }
 
 int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len)
 {
-	return chunk_load(c, hash, true, buf, out_len);
+	return chunk_load(c, hash, true, buf, out_len, NULL);
 }
 
 static uint64_t chunk_block_sum(const uint8_t *buf, uint32_t len, uint32_t at)
@@ -651,23 +596,19 @@ static bool chunk_find_sums(
 	return is_found;
 }
 
-/* Fill buf from start up to end, and return whether that succeeded. */
+/* Fill buf from start up to end, and return whether that seems to have
+ * succeeded. A patch also changes other parts of buf. */
 static bool chunk_read_part(
     const struct chunk_files *f, uint8_t *buf, uint32_t start, uint32_t end)
 {
-	const off_t base_len = f->base < 0 ? 0 : lseek(f->base, 0, SEEK_END);
+	const ssize_t n = pread(f->fd, buf + start, end - start, start);
 
-	while (base_len >= 0 && start < end) {
-		const bool is_base = start < base_len;
-		const ssize_t n =
-		    pread(is_base ? f->base : f->tail, buf + start, end - start,
-			is_base ? start : start - base_len);
-
-		if (n <= 0)
-			return false;
-		start += (uint32_t)n;
-	}
-	return start >= end;
+	if (n < 0)
+		return false;
+	if (!f->file.len)
+		return (size_t)n == end - start;
+	memset(buf + start + n, 0, end - start - (size_t)n);
+	return chunk_patch_apply(f->patch.edit.extents, buf) == 0;
 }
 
 /* Read the blocks that range touches, and return whether they are intact. */
@@ -677,12 +618,10 @@ static bool chunk_read_blocks(const struct chunks *c,
 	const uint32_t start = range.start - range.start % BLOB_BLOCK;
 	const uint32_t end =
 	    MIN(roundup(range.end, (uint32_t)BLOB_BLOCK), s->len);
-	char path[CHUNK_PATH_MAX];
 	struct chunk_files f;
 	bool is_intact;
 
-	chunk_path(c, s->hash, path);
-	if (chunk_files_open(path, &f))
+	if (chunk_files_open(c, s->hash, &f))
 		return false;
 	is_intact = chunk_read_part(&f, buf, start, end);
 	chunk_files_close(&f);
@@ -713,14 +652,11 @@ int chunk_get_range(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 
 bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
-	char path[CHUNK_PATH_MAX];
 	struct chunk_files f;
 
-	chunk_path(c, hash, path);
-	if (chunk_files_open(path, &f))
+	if (chunk_files_open(c, hash, &f))
 		return false;
-	(void)posix_fadvise(
-	    f.base < 0 ? f.tail : f.base, 0, 0, POSIX_FADV_WILLNEED);
+	(void)posix_fadvise(f.fd, 0, 0, POSIX_FADV_WILLNEED);
 	chunk_files_close(&f);
 	return true;
 }

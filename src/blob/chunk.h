@@ -7,9 +7,10 @@
  * removed only after a grace period, because an upload stores its chunks before
  * the record that refers to them.
  *
- * A split chunk is a directory of that name instead. Its content is that of the
- * file "base", a hard link to a chunk that it extends, followed by the file
- * "tail". No file is ever modified, and each chunk can be removed on its own.
+ * Instead of being whole, a chunk may be the patch file of that name with the
+ * suffix ".patch" (blob/patch_file.h). Its base is always whole, and is not
+ * removed before the patch is. A chunk without its base does not exist. No file
+ * is ever modified, and a whole one takes precedence.
  *
  * All functions are thread-safe and may block on the disk.
  */
@@ -21,7 +22,7 @@
 #include "base/bytes.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "wire/record/blob.h"
+#include "blob/patch_file.h"
 
 struct chunks;
 
@@ -34,26 +35,37 @@ bool chunks_exist(const char *dir);
 
 /* Return whether chunk_put has space for len bytes. */
 bool chunk_has_space(const struct chunks *c, size_t len);
-/* Durably store data (1 to BLOB_CHUNK bytes) under its hash, replacing a
- * corrupt file of that name. Fails with TALLY_EFULL or TALLY_EIO. */
+/* Durably store data (1 to BLOB_CHUNK bytes) whole under its hash, replacing a
+ * patch or a corrupt file. Fails with TALLY_EFULL or TALLY_EIO. */
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
-/* Like chunk_put, but store a split chunk if data extends a chunk that was
- * recently passed to this function, and that saves writes. */
-int chunk_put_shared(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
-    struct tally_bytes data) TALLY_MUST_CHECK;
+/* Like chunk_put, but store the valid patch file that yields data. Fails with
+ * TALLY_ENOTFOUND unless its base is stored whole. */
+int chunk_put_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, struct tally_bytes patch) TALLY_MUST_CHECK;
+/* Write a patch file for data, which resembles the stored chunk "like", to the
+ * empty buffer out. That stays empty if data should be stored whole. Its base
+ * is "like" or the given one, since the size of a patch reveals the content of
+ * its base. With NULL, it may be any that "like" is stored with. */
+void chunk_make_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_bytes data, const uint8_t like[BLOB_HASH_LEN],
+    const uint8_t *base, struct tally_buf *out);
 /* Like chunk_put, but a power failure may lose or corrupt the file. */
 int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
-/* Remove a chunk at once, if it exists. */
+/* Remove a chunk at once, if it exists. It must not be a base. */
 void chunk_remove(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 /* Read and verify a chunk into buf (BLOB_CHUNK bytes). Fails with
  * TALLY_ENOTFOUND, TALLY_ECORRUPT or TALLY_EIO. */
 int chunk_get(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
+/* Like chunk_get, and copy the patch file, if any, to the empty buffer. */
+int chunk_get_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len,
+    struct tally_buf *out_patch) TALLY_MUST_CHECK;
 /* Like chunk_get, but accept the content if it matches the XXH3 checksum in the
- * file's extended attribute. If that is absent or differs, BLAKE2b decides and
- * the attribute is rewritten. */
+ * patch or in the file's extended attribute. If that attribute is absent or
+ * differs, BLAKE2b decides and the attribute is rewritten. */
 int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* The bytes of a chunk from start up to end, or up to the end of the chunk. */
@@ -77,12 +89,17 @@ int chunk_get_range(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 /* Start reading a chunk into the page cache. Returns false if it is missing. */
 bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 bool chunk_exists(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
-/* Return the length of a chunk's files in bytes without verifying them, or 0 if
- * they cannot be opened. */
+/* Return the length of a chunk in bytes without verifying it, or 0 if it cannot
+ * be opened. */
 uint64_t chunk_length(
     const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
-/* Return whether the chunk exists, and restart its grace period. */
+/* Return whether the chunk exists, and restart its grace period and that of its
+ * base. */
 bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
+
+/* Why a chunk is stored. A base has the lowest reason of its own and those of
+ * its patches. */
+enum chunk_use { CHUNK_CURRENT, CHUNK_RETAINED, CHUNK_UNUSED, CHUNK_USES };
 
 struct chunk_stats {
 	uint64_t chunks;
@@ -90,21 +107,35 @@ struct chunk_stats {
 	uint64_t unused;
 	uint64_t removed;
 	uint64_t removed_bytes;
+	uint64_t bytes_by_use[CHUNK_USES]; /* that have not been removed */
 };
-/* Call fn for each chunk. For a split chunk, len includes only its share of the
- * base. A nonzero result ends the walk and is returned. */
+/* Call fn for each chunk, with the bytes of its own file. A nonzero result ends
+ * the walk and is returned. */
 typedef int (*chunk_fn)(
     const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg);
 int chunk_walk(struct chunks *c, chunk_fn fn, void *arg) TALLY_MUST_CHECK;
+/* Write the sorted hashes of the bases of all patches to the empty buffer. */
+int chunk_list_bases(struct chunks *c, struct tally_buf *out) TALLY_MUST_CHECK;
 /* Return the number and size of the chunks, as of the last chunk_recount or
  * chunk_collect and the changes made through c since. Does not block. */
 struct chunk_stats chunk_usage(struct chunks *c);
 void chunk_recount(struct chunks *c);
-/* Remove chunks that have been neither touched nor listed in used (n sorted
- * hashes) by any call during the last grace_ms. Those among the sorted hashes
- * in spared remain, but their grace period runs. Calls must not overlap. */
-int chunk_collect(struct chunks *c, const uint8_t *used, size_t n,
-    struct tally_bytes spared, tally_msec grace_ms,
+
+struct chunk_collection {
+	struct tally_bytes current;  /* sorted hashes */
+	struct tally_bytes retained; /* likewise; their grace periods run */
+	/* A grace period has ended if it began before this monotonic time. It
+	 * begins at the first call that finds the chunk not current, and again
+	 * when the chunk is touched. */
+	tally_msec expired_ms;
+	bool only_counts; /* change nothing */
+	/* To remove a base, and with it the bytes that have been overwritten,
+	 * store whole the current and retained chunks that depend on it. */
+	bool may_rewrite;
+};
+/* Remove the unused chunks whose grace periods have ended. Calls must not
+ * overlap, unless they only count. */
+int chunk_collect(struct chunks *c, const struct chunk_collection *what,
     struct chunk_stats *out) TALLY_MUST_CHECK;
 /* Search n sorted hashes for hash. */
 bool chunk_among(

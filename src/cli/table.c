@@ -493,6 +493,8 @@ static const struct cli_cmd table_overrides[] = {
         .opts = CLI_BIT(CLI_FORCE),
         .help = "release this node's unused chunks and memory, or its log",
         .details = "Chunks that were used within blobs.grace are retained. "
+            "While a node's disk for blobs is full, every node instead removes all that are not in use, "
+            "which may fail an upload or a revert. "
             "log takes a snapshot and truncates the Raft log instead; "
             "--force also discards the entries that another member needs.",
         .example = "tally gc log"},

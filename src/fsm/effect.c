@@ -116,7 +116,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 		    .writes = 4 * (op->undo.tree.items.len + EFFECT_PUT_BYTES)};
 	case CMD_CHUNKS:
 		return (struct cmd_effect){
-		    .writes = (op->chunks.items.len / CMD_CHUNK_LEN + 1) *
+		    .writes = (op->chunks.items.len / CMD_CHUNK_LEN + 3) *
 			      EFFECT_PUT_BYTES};
 	case CMD_ROLLOUT_REPORT:
 	case CMD_ROLLOUT_CONTROL:
@@ -140,6 +140,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_LIMITS:
 	case CMD_TENANT_CREATE:
 	case CMD_VOTERS:
+	case CMD_COLLECT:
 	case CMD_FORMAT:
 		return (struct cmd_effect){.writes = 2 * EFFECT_PUT_BYTES};
 	case CMD_COMPARE:

@@ -367,6 +367,8 @@ static int fsm_run(
 		err = fsm_check_api_key(c);
 	if (!err)
 		err = fsm_check_fence(c, &op->fence);
+	if (!err && op->chunk_epoch)
+		err = fsm_chunks_check_epoch(c, op->chunk_epoch);
 	if (!err && fsm_ttl_is_too_short(c, op))
 		err = TALLY_ECLOCK;
 	if (!err && c->fsm->has_expired)

@@ -57,7 +57,7 @@ static int hash_command(
 
 	op.max_size = op.default_ttl_ms = 0;
 	op.fence.job = 0; /* another job may repeat the request */
-	op.fence.abandoned = 0;
+	op.fence.abandoned = op.chunk_epoch = 0;
 	op.caller = (struct cmd_caller){
 	    .uid = op.caller.uid, .prefix = op.caller.prefix};
 	if (op.type == CMD_SET)

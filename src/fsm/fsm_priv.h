@@ -209,6 +209,7 @@ enum { FSM_USAGE_CACHE = 0 };
 /* Per-tenant figures besides the quota usage. The values are stored on disk. */
 enum fsm_counter {
 	FSM_COUNT_LOOSE = 'b', /* bytes of unreferenced chunks */
+	FSM_COUNT_EPOCH = 'e', /* CMD_COLLECT so far; the owner is 0 */
 	FSM_COUNT_GRACE = 'g', /* blobs.grace at the last upload, in ms */
 	FSM_COUNT_IDEM = 'i',  /* bytes of idempotency records */
 	FSM_COUNT_LOCKS = 'l', /* grants and waits */
@@ -253,9 +254,13 @@ int fsm_chunks_purge(struct fsm_ctx *c, int64_t *work);
 int fsm_chunks_check_stored(
     struct fsm_ctx *c, uint32_t tenant, const struct entry *e);
 
-/* Return the limits on a tenant's unreferenced chunks (0 = none) and on its
- * idempotency records, given its quota. All are in bytes. */
-uint64_t fsm_loose_limit(uint64_t quota);
+/* Fail with TALLY_EAGAIN unless this is the current query_chunk_epoch. */
+int fsm_chunks_check_epoch(struct fsm_ctx *c, uint64_t epoch);
+
+/* Return the QUOTA_CHURN that applies to a tenant, or 0 if there is none. */
+uint64_t fsm_churn_limit(const struct fsm_tenant *t);
+/* Return the limit on a tenant's idempotency records, given its quota. Both are
+ * in bytes. */
 uint64_t fsm_idem_limit(uint64_t quota);
 
 /* Identify a set of idempotency records that evict each other. The second name

@@ -43,7 +43,7 @@ struct query_scope {
 };
 
 struct query_limits {
-	uint64_t used[QUOTAS]; /* 0 for subscribers and rates */
+	uint64_t used[QUOTAS]; /* 0 for subscribers, rates and churn */
 	uint64_t max[QUOTAS];  /* 0 = no limit */
 };
 
@@ -192,10 +192,17 @@ int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
 int query_chunk(struct store_txn *t, const struct query_scope *s,
     const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms) TALLY_MUST_CHECK;
 
-/* Get the size of the largest new chunk, up to BLOB_CHUNK, that the limit on
- * unreferenced chunks admits at now_ms. */
-int query_chunk_max(struct store_txn *t, struct tally_bytes tenant,
-    int64_t now_ms, uint64_t grace_ms, uint64_t *out_bytes) TALLY_MUST_CHECK;
+/* Get the base that the tenant has stored a chunk with, or else its hash. */
+int query_chunk_base(struct store_txn *t, const struct query_scope *s,
+    const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t out[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+
+/* Get the tenant's usage of QUOTA_CHURN at now_ms, and the limit that applies
+ * even if none is set. The usage may include chunks whose grace has ended. */
+int query_churn(struct store_txn *t, struct tally_bytes tenant, int64_t now_ms,
+    uint64_t grace_ms, uint64_t *out_used, uint64_t *out_max) TALLY_MUST_CHECK;
+/* Get a number that starts at 1 and grows with each CMD_COLLECT. */
+int query_chunk_epoch(struct store_txn *t, uint64_t *out) TALLY_MUST_CHECK;
 
 /* Sum a tenant's subscribers over all nodes. s is the scope in which the counts
  * are stored. */

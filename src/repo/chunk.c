@@ -161,8 +161,10 @@ int repo_put_blob_chunk(struct repo *r, const struct timeline_id *t,
 	if (err)
 		err = tally_fail(msg,
 		    err == TALLY_ECORRUPT ? TALLY_ENODATA : err,
-		    "cannot read blob chunk %s: %s; run `tally blob verify KEY` to find the affected blob",
-		    hex, tally_err_text(err));
+		    "cannot read blob chunk %s: %s", hex,
+		    err == TALLY_ECORRUPT
+			? "it was removed to free a full disk, or else `tally blob lost` lists its blob"
+			: tally_err_text(err));
 	if (!err)
 		err = frame_compress(r, tally_bytes(buf, len), &payload, msg);
 	if (!err)

@@ -6,7 +6,13 @@
 
 #include <string.h>
 
-enum { KEY_LEN = 1 + 4 + BLOB_HASH_LEN, RECORD_LEN = 16 };
+enum {
+	KEY_LEN = 1 + 4 + BLOB_HASH_LEN,
+	RECORD_LEN = 16,
+	SHARING_RECORD_LEN = RECORD_LEN + 5 + BLOB_HASH_LEN,
+	FLAG_RELEASED = 1,
+	FLAG_SHARED = 2,
+};
 
 static struct tally_bytes index_key(
     uint8_t buf[KEY_LEN], uint32_t tenant, const uint8_t hash[BLOB_HASH_LEN])
@@ -27,11 +33,17 @@ int chunk_index_get(struct store_txn *t, uint32_t tenant,
 	*out = (struct chunk_record){0};
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	if (raw.len != RECORD_LEN)
+	if (raw.len != RECORD_LEN && raw.len != SHARING_RECORD_LEN)
 		return TALLY_ECORRUPT;
 	out->refs = get_le32(raw.p);
 	out->len = get_le32(raw.p + 4);
 	out->since_ms = (int64_t)get_le64(raw.p + 8);
+	if (raw.len == RECORD_LEN)
+		return 0;
+	out->cost = get_le32(raw.p + RECORD_LEN);
+	out->is_released = raw.p[RECORD_LEN + 4] & FLAG_RELEASED;
+	out->is_shared = raw.p[RECORD_LEN + 4] & FLAG_SHARED;
+	memcpy(out->base, raw.p + RECORD_LEN + 5, BLOB_HASH_LEN);
 	return 0;
 }
 
@@ -56,7 +68,7 @@ int chunk_index_put(struct store_txn *t, uint32_t tenant,
     const uint8_t hash[BLOB_HASH_LEN], const struct chunk_record *record)
 {
 	const struct tally_bytes none = {NULL, 0};
-	uint8_t buf[KEY_LEN], raw[RECORD_LEN];
+	uint8_t buf[KEY_LEN], raw[SHARING_RECORD_LEN];
 	const struct tally_bytes key = index_key(buf, tenant, hash);
 
 	if (!record)
@@ -64,6 +76,10 @@ int chunk_index_put(struct store_txn *t, uint32_t tenant,
 	put_le32(raw, record->refs);
 	put_le32(raw + 4, record->len);
 	put_le64(raw + 8, (uint64_t)record->since_ms);
-	return store_put(
-	    t, STORE_USAGE, key, tally_bytes(raw, sizeof(raw)), none);
+	put_le32(raw + RECORD_LEN, record->cost);
+	raw[RECORD_LEN + 4] = (record->is_released ? FLAG_RELEASED : 0) |
+			      (record->is_shared ? FLAG_SHARED : 0);
+	memcpy(raw + RECORD_LEN + 5, record->base, BLOB_HASH_LEN);
+	return store_put(t, STORE_USAGE, key,
+	    tally_bytes(raw, record->cost ? sizeof(raw) : RECORD_LEN), none);
 }

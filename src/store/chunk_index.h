@@ -15,6 +15,12 @@ struct chunk_record {
 	uint32_t refs;    /* occurrences in the tenant's blobs */
 	uint32_t len;     /* bytes; 0 if the tenant does not have the chunk */
 	int64_t since_ms; /* without references: start of the grace period */
+	/* If it shares a base with other chunks: the bytes that it takes
+	 * besides that, or else 0. See fsm/entry/fsm_chunk.c. */
+	uint32_t cost;
+	uint8_t base[BLOB_HASH_LEN];
+	bool is_released; /* with a cost: a blob has had it, and none does */
+	bool is_shared;   /* with a cost: it stands for a base, not a chunk */
 };
 
 /* Look up a chunk. An unknown one yields a record of zeros. */

@@ -14,6 +14,7 @@ enum quota {
 	QUOTA_SUBSCRIBERS = 4, /* across all nodes */
 	QUOTA_RATE = 5,        /* data requests per second */
 	QUOTA_EVENT_RATE = 6,  /* event requests per second */
+	QUOTA_CHURN = 7, /* bytes of recently unused chunks; see fsm_chunk.c */
 	QUOTAS
 };
 

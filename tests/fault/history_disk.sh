@@ -68,7 +68,8 @@ a_purge_frees_the_space_of_a_deleted_blob() {
 	# Blobs need four times min_free_bytes.
 	fallocate -l "$(($(free_mib) - 64 - 1))M" "$disk/filler"
 	head -c 4000000 /dev/urandom >"$work/blob"
-	refused 1 'tally history purge PATH.*tally gc' tally blob put c "$work/blob"
+	refused 1 'tally status' tally blob put c "$work/blob"
+	wait_for reports 'any(.alarm_details[]; .message | test("history purge PATH.*tally gc"))' status
 	tally history purge b --yes >/dev/null
 	wait_for collect_and_put
 	rm "$disk/filler"

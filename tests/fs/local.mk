@@ -42,6 +42,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_barrier.py \
 	tests/fs/test_blob_errors.py \
 	tests/fs/test_blobs.py \
+	tests/fs/test_churn.py \
 	tests/fs/test_client_conf.py \
 	tests/fs/test_close_to_open.py \
 	tests/fs/test_coherence.py \
@@ -89,6 +90,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_signals.py \
 	tests/fs/test_size.py \
 	tests/fs/test_space.py \
+	tests/fs/test_space_model.py \
 	tests/fs/test_survive.py \
 	tests/fs/test_timeout.py \
 	tests/fs/test_unlink_open.py \

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tallytest import Node, run, wait_for
+from tallytest import run, wait_for
 from tallytest.files import APPEND, assert_same, get, opened, put
 from tallytest.mount import Mount, start_remote, tls_cluster
 
@@ -34,13 +34,14 @@ def hosts(module_sandbox, cluster):
 
 def last_chunk(node, data):
     digest = hashlib.blake2b(data[(len(data) - 1) // CHUNK * CHUNK:], digest_size=32).hexdigest()
-    return node.data / "blobs" / digest[:2] / digest[2:]
+    whole = node.data / "blobs" / digest[:2] / digest[2:]
+    return patch if (patch := whole.with_suffix(".patch")).exists() else whole
 
 
 def wait_for_replicas(cluster, data):
     for start in range(0, len(data), CHUNK):
         for node in cluster:
-            wait_for(last_chunk(node, data[start:start + CHUNK]).exists)
+            wait_for(lambda: last_chunk(node, data[start:start + CHUNK]).exists())
 
 
 def create(cluster, hosts, size=LOG):
@@ -67,10 +68,10 @@ def limited(addresses, limit):
 
 
 @contextlib.contextmanager
-def within_budget(cluster, whole_chunks=0):
+def within_budget(cluster):
     """The peers' other traffic grows with time, so their limit only rules out a whole chunk."""
     with limited([node.url() for node in cluster], BUDGET):
-        with limited([node.peer for node in cluster], (whole_chunks + 0.5) * LOG):
+        with limited([node.peer for node in cluster], LOG / 2):
             yield
 
 
@@ -88,8 +89,7 @@ def test_bytes_of_a_small_write(sandbox, cluster, hosts, size, command):
     model = sandbox.write("model", data)
     for path in there, here:
         run("sh", "-ec", command, model)
-        # In a series of commits, a voter that has not stored the last gets a whole chunk.
-        with within_budget(cluster, whole_chunks=2 if "sync" in command else 0):
+        with within_budget(cluster):
             run("sh", "-ec", command, path)
             wait_for_replicas(cluster, get(model))
     assert_same(get(there), get(model))
@@ -138,19 +138,6 @@ def test_append_when_no_node_has_the_replaced_base(cluster, hosts):
         for node in cluster:
             last_chunk(node, data).unlink()
     assert_same(get(there), other + b"line\n")
-
-
-def test_a_shell_learns_that_the_replaced_chunks_exceed_the_quota(sandbox):
-    def appends():
-        return run("sh", "-c", 'echo x >>"$0" && echo ok; true', path).out == "ok\n"
-
-    node = Node(sandbox, config={"blobs": {"grace": 5}}).start()
-    node.tally("limits", f"bytes={CHUNK}")
-    path = Mount(sandbox, node, "mount").start().path / "blobs/log"
-    put(path, data := os.urandom(2 * LOG))
-    lines = next(n for n in range(100) if not appends())
-    wait_for(appends, "the end of the grace period")
-    assert_same(get(path), data + b"x\n" * (lines + 1))
 
 
 def test_a_stalled_voter_does_not_cost_a_chunk_per_append(cluster, hosts):

@@ -272,6 +272,22 @@ def test_fsync_reports_a_lost_append_although_a_child_has_seen_it(here):
     os.fsync(fd)
 
 
+@pytest.mark.parametrize("reporter", [os.fsync, os.close])
+def test_a_database_continues_after_a_lost_write(here, reporter):
+    """A program may repeat a failed write, and must still learn of the earlier ones."""
+    put("database", b"old")
+    fd = os.open("database", os.O_RDWR)
+    os.pwrite(fd, b"lost", 0)
+    with here.quota_reached():
+        fails(errno.EDQUOT, os.close, os.dup(fd))
+    fails(errno.EDQUOT, os.pwrite, fd, b"n", 0)
+    os.pwrite(fd, b"n", 0)
+    fails(errno.EDQUOT, reporter, fd if reporter is os.fsync else os.dup(fd))
+    os.fsync(fd)
+    os.close(fd)
+    assert here.stored("blobs", "database") == b"nld"
+
+
 def test_removal_of_buffered_data_is_reported(here, there):
     def replace(path):
         put(f"{path}.new", b"new")

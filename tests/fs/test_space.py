@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A full node stops no client that knows another, and df(1) shows what a client can write."""
+"""A full node stops no client that knows another, its alarm leads to free space, and df(1) shows
+what a client can write."""
 import contextlib
+import hashlib
 import os
 import shutil
+import threading
 import time
 
 import pytest
@@ -10,7 +13,7 @@ from lock_clients import Libtally, Login, Python
 
 from tallytest import RAW, Cluster, Node, run, wait_for
 from tallytest.conditions import start_s3
-from tallytest.files import CREATE, get, opened, put
+from tallytest.files import CREATE, assert_same, get, opened, put
 from tallytest.mount import CHUNK, Mount
 from tallytest.namespace import unshare_mounts
 
@@ -23,9 +26,9 @@ if os.environ.get("enable_sanitizers", "no") == "no":  # or Python cannot load i
     CLIENTS.append("libtally")
 
 
-def small_disk(sandbox, path):
+def small_disk(sandbox, path, mib=400):
     path.mkdir()
-    run("mount", "-t", "tmpfs", "-o", "size=400M,mode=700", "none", path)
+    run("mount", "-t", "tmpfs", "-o", f"size={mib}M,mode=700", "none", path)
     sandbox.callback(run, "umount", "--lazy", path)
     return path
 
@@ -185,6 +188,73 @@ def test_without_a_majority_the_error_is_prompt(sandbox, cluster, count):
         assert "No space left" in run("bash", "-c", f"echo x >>{mount}/blobs/log", status=1).err
         assert time.monotonic() - began < 8
         assert get(mount / "blobs/log") == b"old\n"
+
+
+# --- Freeing a disk
+
+
+def advice(node):
+    return next((alarm["message"] for alarm in node.api.get("/status")["alarm_details"]
+                 if alarm["kind"] == "blob_disk_full" and alarm["name"] == node.name), "")
+
+
+@pytest.mark.usefixtures("cluster")  # for its mount namespace
+def test_following_the_alarm_frees_every_node(sandbox):
+    """Meanwhile the archive fails, a removed blob is open, and old chunks are committed again."""
+    def commit_again():
+        with cluster[2].remote_client() as client:
+            for n, data in enumerate(small):
+                client.request("POST", f"blob/commit?key=again/{n}&size={len(data)}",
+                               hashlib.blake2b(data, digest_size=32).digest())
+                if is_collected.wait(0.1):
+                    break
+
+    cluster = Cluster(sandbox, env={"TALLY_MIN_FREE_BYTES": "8M", "TALLY_ARCHIVE_ENABLED": "yes",
+                                    "TALLY_BACKUP_DIR": sandbox.dir / "backups"})
+    for node in cluster.keep_leader().name_members():
+        node.env["TALLY_BLOBS_DIR"] = node.volume = small_disk(sandbox, node.dir / "volume", 100)
+    cluster.start()
+    node, mount = cluster[1], Mount(sandbox, cluster[3], "mount").start()
+    dumps = mount.path / "blobs/dumps"
+    dumps.mkdir()
+    put(dumps / "open", kept := os.urandom(2 * CHUNK))
+    small = [os.urandom(1000) for _ in range(200)]
+    for n, data in enumerate(small):
+        node.api.expect(200, "PUT", f"blob/set?key=dumps/small{n}", data)
+    node.wait_for_tally("backup", "status", "--archive")
+    run("mount", "--bind", "-o", "ro", *[sandbox.dir / "backups"] * 2)
+    sandbox.callback(run, "umount", "--lazy", sandbox.dir / "backups")
+    assert any(node.api.request("PUT", f"blob/set?key=dumps/{n}", os.urandom(CHUNK)).status == 507
+               for n in range(25))
+    with opened(dumps / "open", os.O_RDONLY) as fd:
+        wait_for(lambda: advice(node).endswith("delete blobs"))
+        node.tally("delete", "-r", "/blobs/dumps/", "--yes")
+        wait_for(lambda: "current blobs take 0 B" in advice(node))
+        assert "history purge PATH`" in advice(node)
+        node.tally("history", "purge", "dumps", "--yes")
+        wait_for(lambda: advice(node).endswith("; run `tally gc`"))
+        is_collected = threading.Event()
+        (racer := threading.Thread(target=commit_again)).start()
+        try:
+            node.tally("gc")
+            wait_for(lambda: all(shutil.disk_usage(each.volume).used < 3 * CHUNK for each in cluster))
+        finally:
+            is_collected.set()
+            racer.join()
+        assert_same(os.pread(fd, 3 * CHUNK, 0), kept)
+    wait_for(lambda: not advice(node))
+    put(mount.path / "blobs/new", os.urandom(5 * CHUNK))
+    names = os.listdir(mount.path / "blobs/again")
+    assert names and all(get(mount.path / "blobs/again" / n) == small[int(n)] for n in names)
+    assert "see `tally status`" in node.tally("gc", status=1).err  # the archive needs them again
+
+
+def test_a_collection_needs_no_alarm(sandbox, cluster):
+    disk = small_disk(sandbox, sandbox.dir / "disk", 60)
+    node = Node(sandbox, env={"TALLY_MIN_FREE_BYTES": "8M", "TALLY_BLOBS_DIR": disk}).start()
+    node.tally("set", "/blobs/dump", "-", input=random_text(10 * CHUNK), status=1)
+    node.tally("gc")
+    node.tally("set", "/blobs/dump", "-", input=random_text(4 * CHUNK))
 
 
 # --- df

@@ -191,6 +191,22 @@ static void fuzz_stage(struct tally_bytes in)
 	tally_buf_fini(&b);
 }
 
+/* Apply extents to a base that consists of the same bytes, and undo that. */
+static void fuzz_inversion(
+    struct tally_bytes in, uint8_t *chunk, struct tally_buf *b)
+{
+	const struct chunk_edit e = {
+	    .len = 2 * (uint32_t)in.len, .extents = in};
+
+	if (chunk_edit_is_valid(&e) && chunk_edit_invert(&e, in, b)) {
+		memcpy(chunk, in.p, in.len);
+		chunk_edit_apply(&e, chunk, (uint32_t)in.len);
+		tally_assert(!chunk_patch_apply(tally_buf_bytes(b), chunk) &&
+			     !memcmp(chunk, in.p, in.len));
+	}
+	tally_buf_reset(b);
+}
+
 static void fuzz_chunk(struct tally_bytes in, struct tally_buf *b)
 {
 	static uint8_t chunk[BLOB_CHUNK];
@@ -216,6 +232,7 @@ static void fuzz_chunk(struct tally_bytes in, struct tally_buf *b)
 	tally_assert(!chunk_patch_apply(tally_buf_bytes(b), chunk) &&
 		     !memcmp(chunk, in.p, in.len));
 	tally_buf_reset(b);
+	fuzz_inversion(in, chunk, b);
 }
 
 /* So must the records of the history. */

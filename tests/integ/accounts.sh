@@ -58,7 +58,7 @@ test_each_quota_is_enforced_and_named() {
 		-H 'Content-Type: application/octet-stream' --data-binary @"$work/lines"
 	expect_equal "$(header X-Events-Limit)" 3
 	expect_equal "$(header X-Current-Events)" 2
-	expect_match 'of 3 events_emitted'
+	expect_match 'of 3 events.*tally limits events='
 	with_key "$key" expect_http 200 "$api2/events" -d '{"topic":"t","data":3}'
 	with_key "$key" expect_http 200 "$api2/limits"
 	jq -e '.usage.events_emitted == 3 and .usage.bytes_in_memory == 6 and .max_limits.events_emitted == 3

@@ -1,6 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Values and blobs that have been appended to, including split chunks, survive
+# Values and blobs that have been appended to, including patch files, survive
 # crashes, snapshot transfer, maintenance, restores and recovery.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
@@ -11,12 +11,26 @@ cd "$work"
 export TALLY_RAFT_SNAPSHOT_ENTRIES=16
 seq 40000 >expected
 
-# grow COUNT: append lines to the value "log" and to the blob "log".
+le32() {
+	printf '%b' "$(printf '\\0%o' $(($1 & 255)) $(($1 >> 8 & 255)) $(($1 >> 16 & 255)) 0)"
+}
+
+post() {
+	curl -fsS --unix-socket "${TALLY_SOCKET%%,*}" --retry 20 --retry-delay 1 \
+		-H 'Content-Type: application/octet-stream' --data-binary @body "http://tally/db/api/v1/$1"
+}
+
+# grow COUNT: append lines to the value "log" and, as a mount does, to the blob "log".
 grow() {
 	for line in $(seq "$1"); do
-		tally append log "line $line;" >/dev/null
-		printf 'line %s;' "$line" >>expected
-		tally blob put log expected >/dev/null
+		text="line $line;" size=$(wc -c <expected) base=$(b2sum -l 256 expected | cut -c-64)
+		tally append log "$text" >/dev/null
+		{ le32 "$size" && le32 ${#text} && printf %s "$text"; } >body
+		printf %s "$text" >>expected
+		post "blob/patch?hash=$base&size=$((size + ${#text}))" |
+			jq -r '.hash | ascii_upcase' | basenc -d --base16 >hash
+		mv hash body
+		post "blob/commit?key=log&size=$((size + ${#text}))" >/dev/null
 	done
 }
 
@@ -25,23 +39,19 @@ verify() {
 	tally blob get log | cmp - expected || fail "the blob differs"
 }
 
-has_split_chunk() {
-	[ -n "$(find "$1/data/blobs" -name tail)" ]
+has_patch() {
+	[ -n "$(find "$1/data/blobs" -name '*.patch')" ]
 }
 
-# A node that lags may receive a chunk before its predecessor.
-splits_chunks() {
-	has_split_chunk "$1" || { grow 1 && false; }
-}
-
-echo "a new cluster splits chunks"
+echo "a new cluster stores patches"
 TALLY_ARCHIVE_DIR=$work/archive start_members
 export TALLY_SOCKET="$all_sockets"
 tally set log - <expected
+tally blob put log expected >/dev/null
 grow 5
 verify
 for n in 1 2 3; do
-	wait_for splits_chunks n$n
+	wait_for has_patch n$n
 done
 
 echo "a crash of all nodes, and a new node that needs a snapshot"

@@ -105,7 +105,7 @@ expect_held() {
 	expect_status 2 on 2 doctor
 	wait_for on 2 set later 1
 	logged 2 'alarm=lost_writes'
-	at 2 expect_http 503 /admin/gc -X POST # the held writes may need any chunk
+	at 2 expect_http 412 /admin/gc -X POST # the held writes may need any chunk
 	[ ! -e "$work/n1/data/corrupt" ] || fail "the files were moved"
 	[ "$(node_id 1)" = "$(jq -r .node_id "$work/new-1/node.json")" ]
 }

@@ -205,7 +205,8 @@ def test_quotas_limit_growth(shared_node):
     api.post("set", {"key": "3", "value": "x"}, **q)
     r = api.get("limits", **q)
     assert r["usage"]["entries"] == 2
-    assert {k: v for k, v in r["max_limits"].items() if v} == {"bytes_on_disk": 2000, "entries": 2}
+    assert {k: v for k, v in r["max_limits"].items() if v} == {
+        "bytes_on_disk": 2000, "entries": 2, "churn_bytes": 4000 + (16 << 20)}
 
 
 def test_listings_have_pages(api):

@@ -251,15 +251,6 @@ def test_unreferenced_chunks(node, other):
     other.must("PUT", "blob/set?key=new", os.urandom(8 * MIB))
 
 
-def test_a_patch_is_charged_like_an_upload(node):
-    small = new_client(node, "patcher", bytes_on_disk=4 * MIB)
-    digest = small.must("PUT", "blob/chunk", b"x").json["hash"]
-    for n in range(5):
-        small.must("POST", f"blob/patch?hash={digest}&size={4 * MIB - n}", b"")
-    refused(small.request("POST", f"blob/patch?hash={digest}&size={4 * MIB - 5}", b""),
-            400, "TALLY_EQUOTA")
-
-
 def test_idempotency_records(node, other):
     small = new_client(node, "reader", bytes_on_disk=65536)
     pay = "POST", "bump", {"id": "pay", "key": "n", "value": 1}

@@ -21,6 +21,7 @@ enum {
 	AUDIT_TENANT_LEN = 24, /* version 1 */
 	AUDIT_TENANT_2_LEN = 88,
 	AUDIT_TENANT_3_LEN = 105,
+	AUDIT_TENANT_5_LEN = 121,
 	AUDIT_IDEM_K_LEN = 17
 };
 
@@ -212,7 +213,8 @@ static const char *audit_tenant(
 {
 	if (tally_path_check_tenant(key) ||
 	    (value.len != AUDIT_TENANT_LEN && value.len != AUDIT_TENANT_2_LEN &&
-		value.len != AUDIT_TENANT_3_LEN))
+		value.len != AUDIT_TENANT_3_LEN &&
+		value.len != AUDIT_TENANT_5_LEN))
 		return "a tenant's record is malformed";
 	if (get_le32(value.p + 4) >= store_state(a->txn)->next_tenant)
 		return "a tenant ID was never allocated";
@@ -225,9 +227,11 @@ static const char *audit_holding(
     struct audit *a, struct tally_bytes key, struct tally_bytes value)
 {
 	if (key.p[0] == 'c' && key.len == 5 + BLOB_HASH_LEN &&
-	    value.len == 16) {
+	    (value.len == 16 || value.len == 21 + BLOB_HASH_LEN)) {
 		const uint32_t refs = get_le32(value.p);
-		const uint32_t len = get_le32(value.p + 4);
+		/* If it shares a base, only its cost counts. */
+		const uint32_t len =
+		    get_le32(value.p + (value.len > 16 ? 16 : 4));
 
 		a->chunk_refs -= refs;
 		a->loose_chunks += !refs;
@@ -237,7 +241,7 @@ static const char *audit_holding(
 					      : FSM_LOOSE_CHUNK_MIN;
 	} else if (key.p[0] == 'd' && key.len == 13 + BLOB_HASH_LEN) {
 		a->loose_chunks--;
-	} else if (strchr("bgilmostz", key.p[0]) && key.len == 9 &&
+	} else if (strchr("begilmostz", key.p[0]) && key.len == 9 &&
 		   value.len == 8) {
 		a->counters[key.p[0]] += get_le64(value.p);
 		if (strchr("mot", key.p[0]))

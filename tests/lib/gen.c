@@ -194,8 +194,9 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_TREE_STAGE: /* covered by test_fsm_tree.c */
 	case CMD_TREE_COMMIT:
 	case CMD_TREE_DISCARD:
-	case CMD_FORMAT:         /* covered by tests/integ/upgrade.sh */
-	case CMD_CHUNKS:         /* covered by test_fsm_blob.c */
+	case CMD_FORMAT: /* covered by tests/integ/upgrade.sh */
+	case CMD_CHUNKS: /* covered by test_fsm_blob.c */
+	case CMD_COLLECT:
 	case CMD_HISTORY_LIMITS: /* covered by test_history_bounds.c */
 	case CMD_HISTORY_TRIM:
 	case CMD_HISTORY_GAP:

@@ -733,6 +733,7 @@ static const struct row {
     [CMD_ROLLOUT_CONTROL] = {run_control, 1, NULL},
     [CMD_HEADS] = {run_heads, 1, NULL},
     [CMD_VOTERS] = {run_voters, 1, NULL},
+    [CMD_COLLECT] = {run, 1, NULL},
     [CMD_FORMAT] = {.exemption = "workload_open runs it"},
 };
 

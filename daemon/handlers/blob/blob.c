@@ -74,6 +74,8 @@ static int on_run(struct job *j)
 {
 	struct transfer *t = list_of(j, struct transfer, job);
 
+	if (t->request->op->kind == OP_WRITE)
+		t->epoch = blob_epoch(j->arg);
 	return t->run(j->arg, t);
 }
 
@@ -87,13 +89,12 @@ static void on_done(struct job *j)
 		transfer_free(t);
 		return;
 	}
+	t->request->chunk_epoch = t->epoch;
 	if (err == TALLY_EFULL)
 		err = request_fail(t->request,
 		    request_blob_full_error(t->request),
 		    "the disk for blobs is full (min_free_bytes) on this node or on too many voters; "
-		    "free space there, "
-		    "or delete blobs, release them with `tally history purge PATH` or `tally history limits --bytes SIZE`, "
-		    "and run `tally gc`");
+		    "`tally status` shows what takes the space, and how to free it");
 	else if (err == TALLY_EAGAIN && t->is_local)
 		err = revocation_fail_unconfirmed(t->request);
 	else if (err == TALLY_ECORRUPT && t->names_chunks)
@@ -146,7 +147,7 @@ int transfer_fail_missing(struct request *r)
 	/* A mount would take TALLY_ENOTFOUND for the removal of its file. */
 	return request_fail(r, TALLY_ENODATA,
 	    "no node has a chunk with this hash: "
-	    "it was never stored, was unused for blobs.grace, or is lost (see `tally blob lost`)");
+	    "it was never stored, was unused for blobs.grace or during `tally gc`, or is lost (see `tally blob lost`)");
 }
 
 int transfer_check_indexed(struct request *r, const uint8_t hash[BLOB_HASH_LEN])
@@ -212,13 +213,13 @@ static int fail_claim(
 						: transfer_fail_missing(r);
 	if (err != TALLY_EQUOTA)
 		return request_fail(r, err, "%s", failure_text(r->host, err));
-	if (!result->has_number)
-		return propose_fail_quota(r, result);
-	return request_fail(r, err,
-	    "quota exceeded: the tenant's uncommitted, replaced and deleted blobs use %" PRIu64
-	    " of %" PRIu64
-	    " bytes; try again when blobs.grace has passed, or raise bytes_on_disk",
-	    result->usage, result->limit);
+	return propose_fail_quota(r, result);
+}
+
+static int run_nothing(struct blob *b, struct transfer *t)
+{
+	(void)b, (void)t;
+	return 0;
 }
 
 static void on_claimed(struct proposal *p)
@@ -230,6 +231,8 @@ static void on_claimed(struct proposal *p)
 		err = propose_fail(t->request, p);
 	else if (err)
 		err = fail_claim(t->request, err, &p->result);
+	else if (p->result.has_number) /* see struct cmd_chunks */
+		t->run = run_nothing;
 	host_proposal_fini(p);
 	t->is_busy = false;
 	/* Even if the client has left: a chunk that is claimed but not stored

@@ -16,6 +16,7 @@ struct transfer {
 	unsigned *count; /* of transfers in this direction */
 	enum share_pool pool;
 	struct proposal claim; /* see transfer_claim */
+	uint64_t epoch;        /* of a write: blob_epoch before its last job */
 	int (*run)(struct blob *b, struct transfer *t);
 	int (*next)(struct transfer *t);
 	void (*fini)(struct transfer *t);

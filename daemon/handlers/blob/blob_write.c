@@ -29,6 +29,8 @@ struct upload {
 	struct tally_buf chunk;      /* being stored */
 	uint8_t hash[BLOB_HASH_LEN]; /* of that chunk */
 	struct chunk_edit edit;      /* that yields it, for blob/patch */
+	const uint8_t *patch_base;   /* NULL if the client may learn of any */
+	struct tally_buf patch_file; /* if it is not stored whole */
 	struct tally_buf hashes;     /* of the stored chunks */
 	struct blob_list list;       /* being checked for a quorum */
 	struct blob_target target;   /* of cmd, once it is known */
@@ -36,6 +38,9 @@ struct upload {
 	uint64_t size;
 	tally_msec refreshed_ms; /* start of the chunks' grace period */
 	bool is_received;
+	/* Of QUOTA_CHURN, for overwrites such as the rollback of a database.
+	 * At the limit, mounts refuse other writes by themselves. */
+	bool uses_margin;
 };
 
 static struct upload *upload_of(struct transfer *t)
@@ -51,6 +56,7 @@ static void upload_fini(struct transfer *t)
 		multipart_fini(u->form);
 	tally_buf_fini(&u->received);
 	tally_buf_fini(&u->chunk);
+	tally_buf_fini(&u->patch_file);
 	tally_buf_fini(&u->hashes);
 	tally_buf_fini(&u->patches);
 }
@@ -65,6 +71,7 @@ static int upload_begin(struct request *r, uint64_t ttl_s, struct upload **out)
 	u->refreshed_ms = tally_clock_mono_ms();
 	tally_buf_init(&u->received, UPLOAD_BUFFER);
 	tally_buf_init(&u->chunk, UPLOAD_BUFFER);
+	tally_buf_init(&u->patch_file, PATCH_FILE_MAX);
 	tally_buf_init(&u->hashes, BLOB_CHUNKS_MAX * BLOB_HASH_LEN);
 	tally_buf_init(&u->patches, CMD_ENTRY_MAX);
 	r->context = *out = u;
@@ -173,7 +180,8 @@ static int run_store(struct blob *b, struct transfer *t)
 	struct upload *u = upload_of(t);
 
 	if (u->edit.base)
-		return blob_put_edited(b, &u->edit, u->chunk.p, u->hash);
+		return blob_put_edited(b, u->hash, tally_buf_bytes(&u->chunk),
+		    tally_buf_bytes(&u->patch_file));
 	if (u->finish != finish_chunk)
 		return blob_put_deferred(
 		    b, tally_buf_bytes(&u->chunk), u->hash);
@@ -202,10 +210,15 @@ static int run_hash(struct blob *b, struct transfer *t)
 static int on_hashed(struct transfer *t)
 {
 	const struct upload *u = upload_of(t);
-	struct cmd_chunks chunks = {.blob_size = u->size};
+	struct cmd_chunks chunks = {
+	    .blob_size = u->size, .uses_margin = u->uses_margin};
 	struct tally_buf items = tally_buf(CMD_ENTRY_MAX);
 	int err;
 
+	if (u->patch_file.len) {
+		chunks.base = tally_bytes(u->patch_file.p, BLOB_HASH_LEN);
+		chunks.patch_cost = patch_file_cost(u->patch_file.len);
+	}
 	tally_buf_put(&items, u->hash, BLOB_HASH_LEN);
 	tally_buf_le32(&items, (uint32_t)u->chunk.len);
 	if (u->finish != finish_blob) {
@@ -225,7 +238,7 @@ static int on_hashed(struct transfer *t)
 static bool must_claim(struct request *r)
 {
 	return transfer_checks_chunks(r) || request_open_view(r, 0) ||
-	       r->view.scope.max[QUOTA_BYTES];
+	       r->view.scope.max[QUOTA_BYTES] || r->view.scope.max[QUOTA_CHURN];
 }
 
 /* Swap the buffers, so that only the excess over one chunk is copied. */
@@ -363,11 +376,13 @@ int handle_blob_set(struct request *r, const struct blob_set_args *a)
 	return 0;
 }
 
-int handle_blob_chunk_set(struct request *r)
+int handle_blob_chunk_set(
+    struct request *r, const struct blob_chunk_set_args *a)
 {
 	struct upload *u;
 	int err = upload_begin(r, 0, &u);
 
+	u->uses_margin = a->use_margin;
 	u->finish = finish_chunk;
 	receive(r, BLOB_CHUNK);
 	return err;
@@ -381,13 +396,15 @@ static int run_edit(struct blob *b, struct transfer *t)
 	if (!tally_buf_reserve(&u->chunk, BLOB_CHUNK))
 		return TALLY_ENOMEM;
 	u->chunk.len = u->edit.len;
-	return blob_edit(b, &u->edit, u->chunk.p, u->hash);
+	return blob_edit(
+	    b, &u->edit, u->patch_base, u->chunk.p, u->hash, &u->patch_file);
 }
 
-/* Continue as if the client had uploaded the result, under the same limits. */
+/* Continue as if the client had uploaded the result, under the same limits.
+ * Without a claim, a patch would count as a whole chunk. */
 static int on_edited(struct transfer *t)
 {
-	if (must_claim(t->request))
+	if (upload_of(t)->patch_file.len || must_claim(t->request))
 		return on_hashed(t);
 	transfer_submit(t, BLOB_WRITES, run_store, on_stored);
 	return 0;
@@ -398,7 +415,8 @@ int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
 	uint8_t *base = arena_alloc(&r->arena, BLOB_HASH_LEN);
 	const struct chunk_edit edit = {
 	    .base = base, .len = (uint32_t)a->size, .extents = a->extents};
-	struct upload *u;
+	uint8_t *patch_base = NULL;
+	struct upload *u = NULL;
 	int err;
 
 	if (!chunk_edit_is_valid(&edit))
@@ -406,10 +424,18 @@ int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
 		    "\"size\" must be positive, and the body must consist of extents that end within it");
 	if (!transfer_may_read(r, a->hash, base, &err))
 		return err;
-	err = upload_begin(r, 0, &u);
+	if (transfer_checks_chunks(r)) {
+		patch_base = arena_alloc(&r->arena, BLOB_HASH_LEN);
+		err = query_chunk_base(
+		    r->view.txn, &r->view.scope, base, patch_base);
+	}
+	if (!err)
+		err = upload_begin(r, 0, &u);
 	if (err)
 		return err;
+	u->patch_base = patch_base;
 	u->edit = edit;
+	u->uses_margin = true;
 	u->size = edit.len;
 	u->is_received = true;
 	u->finish = finish_chunk;

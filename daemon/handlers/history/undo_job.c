@@ -762,7 +762,7 @@ static int ensure_chunks(struct run *r)
 {
 	struct tally_reader in = tally_reader(r->blobs.p, r->blobs.len);
 	int (*const ensure)(struct blob * b, const struct blob_list *l) =
-	    r->undo->is_dry_run ? blob_find : blob_ensure_quorum;
+	    r->undo->is_dry_run ? blob_find : blob_ensure_rebuilt;
 	int err = 0;
 
 	while (!err && in.left) {
@@ -792,13 +792,13 @@ static int ensure_chunks(struct run *r)
 	return err;
 }
 
-/* Tell the state machine which chunks ensure_chunks has rebuilt. */
+/* Charge the tenants for the chunks that ensure_chunks may rebuild. */
 static int claim_rebuilt(struct run *r)
 {
 	struct tally_reader in = tally_reader(r->rebuilt.p, r->rebuilt.len);
 	struct cmd cmd = {.type = CMD_CHUNKS,
 	    .space = TALLY_SPACE_BLOBS,
-	    .chunks.is_rebuilt = true,
+	    .chunks.uses_margin = true,
 	    .chunks.grace_ms =
 		ttl_to_ms(r->undo->host->opts.conf->blobs.grace_s)};
 	struct cmd_result result;
@@ -808,8 +808,15 @@ static int claim_rebuilt(struct run *r)
 		cmd.tenant = rd_bytes(&in, rd_u8(&in));
 		cmd.chunks.items = rd_bytes(&in, CMD_CHUNK_LEN);
 		err = job_execute(&r->undo->job, &cmd, false, &result, r->msg);
+		if (!err && result.has_number) /* it must not be stored */
+			err = TALLY_EQUOTA;
 		cmd_result_fini(&result);
 	}
+	if (err == TALLY_EQUOTA)
+		return tally_fail(r->msg, err,
+		    "tenant \"%.*s\" has reached its limit for replaced, deleted and unfinished blobs; "
+		    "wait for blobs.grace, or raise the limit with `tally limits churn=NUMBER`",
+		    (int)cmd.tenant.len, (const char *)cmd.tenant.p);
 	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
 }
 
@@ -846,9 +853,9 @@ static int execute(struct run *r)
 		return r->refusal;
 	if (r->cmd->idem.len || undo_changes(s)) {
 		r->cmd->undo.planned_writes = r->preview.writes;
-		err = ensure_chunks(r);
+		err = claim_rebuilt(r);
 		if (!err)
-			err = claim_rebuilt(r);
+			err = ensure_chunks(r);
 		if (!err)
 			err = job_undo(&u->job, r->cmd, r->preview.needs_space,
 			    &r->preview.summary, &u->revision, r->msg);
@@ -980,8 +987,10 @@ static int run_tree(struct undo *u)
 static int run_steps(struct run *r)
 {
 	struct undo *u = r->undo;
+	const uint64_t chunk_epoch = blob_epoch(u->host->parts.blob);
 	int err = u->is_outside ? 0 : prepare(r);
 
+	r->cmd->chunk_epoch = chunk_epoch;
 	if (!err && !u->is_outside) {
 		if (!u->is_dry_run)
 			err = execute(r);

@@ -12,8 +12,16 @@
 #include "base/breaker.h"
 #include "base/libc.h"
 #include "base/log.h"
+#include "daemon/recovery/job_command.h"
 
-enum { DRAIN_POLL_MS = 20, DRAIN_WAIT_MS = 8000 };
+enum {
+	DRAIN_POLL_MS = 20,
+	DRAIN_WAIT_MS = 8000,
+	HOLD_POLL_MS = 500,
+	HOLD_WAIT_MS = 5000, /* for a brief suspension of the collection */
+	/* After a refused upload, the free space hovers around the limit. */
+	ALMOST_FULL_BYTES = 4 * BLOB_CHUNK,
+};
 
 struct control {
 	struct list drains; /* requests that wait for another leader */
@@ -142,17 +150,71 @@ int handle_shutdown(struct request *r, const struct shutdown_args *a)
 struct collection {
 	struct job job;
 	struct request *request;
+	bool is_early; /* on every node; see blob_collect */
 	struct chunk_stats stats;
 };
+
+static int collect(struct job *j, struct chunk_stats *out)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + HOLD_WAIT_MS;
+	int err;
+
+	do
+		err = blob_collect(job_host(j)->parts.blob, out);
+	while (err == TALLY_EBUSY && tally_clock_mono_ms() < until_ms &&
+	       job_sleep(&j->progress, HOLD_POLL_MS));
+	return err;
+}
+
+static int collect_in_new_epoch(struct job *j, struct chunk_stats *out)
+{
+	struct cmd_result result;
+	const int err = job_execute(j,
+	    &(struct cmd){.type = CMD_COLLECT, .space = TALLY_SPACE_KEYS},
+	    false, &result, NULL);
+
+	cmd_result_fini(&result);
+	return err ? TALLY_EAGAIN : collect(j, out);
+}
 
 /* Runs on a blob worker. */
 static int run_collection(struct job *j)
 {
-	int err =
-	    blob_collect(j->arg, &list_of(j, struct collection, job)->stats);
+	struct collection *c = list_of(j, struct collection, job);
+	struct chunk_stats *s = &c->stats, last;
+	int err = collect(j, s);
 
 	(void)malloc_trim(0);
-	return err;
+	/* That has measured the disk, which may just have filled. */
+	c->is_early |=
+	    blob_free_bytes(job_host(j)->parts.blob) < ALMOST_FULL_BYTES;
+	if (err || !c->is_early)
+		return err;
+	err = collect_in_new_epoch(j, &last);
+	if (!err && !job_sleep(&j->progress, BLOB_NOTICE_MS))
+		err = TALLY_EAGAIN;
+	if (!err)
+		err = collect_in_new_epoch(j, &last);
+	if (err)
+		return err;
+	/* The node's own thread may have removed them first. */
+	s->removed = s->chunks - MIN(s->chunks, last.chunks - last.removed);
+	s->removed_bytes =
+	    s->bytes - MIN(s->bytes, last.bytes - last.removed_bytes);
+	s->unused = s->removed + last.unused - last.removed;
+	return 0;
+}
+
+static bool has_full_peer(struct host *h)
+{
+	struct peer_info m[MSG_MEMBERS_MAX];
+	const size_t n = host_members(h, m);
+	bool has = false;
+
+	for (size_t i = 0; i < n; i++)
+		has |= !m[i].is_self && m[i].state != PEER_UNREACHABLE &&
+		       m[i].blob_free_bytes < ALMOST_FULL_BYTES;
+	return has;
 }
 
 static int reply_collected(struct request *r, const struct collection *c)
@@ -160,8 +222,9 @@ static int reply_collected(struct request *r, const struct collection *c)
 	const struct chunk_stats *s = &c->stats;
 	const int err = c->job.err;
 
+	/* Clients would repeat the request for as long as that lasts. */
 	if (err == TALLY_EBUSY)
-		return request_fail(r, err,
+		return request_fail(r, TALLY_EPRECOND,
 		    "chunks are not collected while a backup or the archive reads them, "
 		    "or while the files named by an alarm lost_writes or repaired may need them; "
 		    "see `tally status`, and try again later");
@@ -175,11 +238,18 @@ static int reply_collected(struct request *r, const struct collection *c)
 	json_u64(reply_begin(r), "removed_chunks", s->removed);
 	json_u64(&r->json, "removed_bytes", s->removed_bytes);
 	json_u64(&r->json, "retained_chunks", s->unused - s->removed);
-	(void)request_fail(r, 0,
-	    "removed %" PRIu64 " chunks (%" PRIu64 " bytes); %" PRIu64
-	    " unused chunks are retained for blobs.grace (%u s)",
-	    s->removed, s->removed_bytes, s->unused - s->removed,
-	    r->host->opts.conf->blobs.grace_s);
+	if (c->is_early)
+		(void)request_fail(r, 0,
+		    "removed %" PRIu64 " chunks (%" PRIu64
+		    " bytes) here; since a disk was full, every node removes its unused chunks now, "
+		    "except for %" PRIu64 " that are in use",
+		    s->removed, s->removed_bytes, s->unused - s->removed);
+	else
+		(void)request_fail(r, 0,
+		    "removed %" PRIu64 " chunks (%" PRIu64 " bytes); %" PRIu64
+		    " unused chunks are retained for blobs.grace (%u s)",
+		    s->removed, s->removed_bytes, s->unused - s->removed,
+		    r->host->opts.conf->blobs.grace_s);
 	return reply_message(r);
 }
 
@@ -207,10 +277,10 @@ int handle_gc(struct request *r)
 	control->is_collecting = true;
 	c = arena_alloc(&r->arena, sizeof(*c));
 	*c = (struct collection){.request = request_ref(r),
-	    .job = {.run = run_collection,
-		.done = on_collected,
-		.arg = r->host->parts.blob}};
-	blob_submit(c->job.arg, BLOB_READS, &c->job);
+	    .is_early = has_full_peer(r->host),
+	    .job = {
+		.run = run_collection, .done = on_collected, .arg = r->host}};
+	blob_submit(r->host->parts.blob, BLOB_READS, &c->job);
 	return 0;
 }
 

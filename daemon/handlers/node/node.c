@@ -71,7 +71,7 @@ static void put_tenant_status(struct request *r)
 	json_u64(&r->json, "max_value_size", s->conf->max_value_size);
 	json_u64(&r->json, "max_blob_size", s->conf->max_blob_size);
 	json_u64(&r->json, "max_inline_blob_size", BLOB_INLINE_MAX);
-	json_u64(&r->json, "blobs_grace_s", s->conf->blobs.grace_s);
+	json_u64(&r->json, "blobs_grace_s", s->blob_grace_s);
 }
 
 static int reply_status(struct request *r, bool is_current)
@@ -83,7 +83,8 @@ static int reply_status(struct request *r, bool is_current)
 	struct json_writer *w;
 
 	if (!err && t)
-		err = query_limits(t, r->client.tenant, &client.limits);
+		err =
+		    account_get_limits(r, t, r->client.tenant, &client.limits);
 	if (err)
 		return err;
 	w = reply_begin(r);

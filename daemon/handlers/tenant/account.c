@@ -22,19 +22,31 @@ static const struct op_arg *quota_args(void)
 }
 
 static void put_quotas(struct json_writer *w, const char *name,
-    const uint64_t values[QUOTAS], unsigned count)
+    const uint64_t values[QUOTAS], bool has_rates)
 {
 	json_object(w, name);
-	for (unsigned i = 0; i < count; i++)
-		json_u64(w, quota_args()[i].name, values[i]);
+	for (unsigned i = 0; i < QUOTAS; i++)
+		if (has_rates || (i != QUOTA_RATE && i != QUOTA_EVENT_RATE))
+			json_u64(w, quota_args()[i].name, values[i]);
 	json_end(w);
+}
+
+int account_get_limits(const struct request *r, struct store_txn *t,
+    struct tally_bytes tenant, struct query_limits *out)
+{
+	const int err = query_limits(t, tenant, out);
+
+	return err ? err
+		   : query_churn(t, tenant, tally_clock_real_ns() / NS_PER_MS,
+			 (uint64_t)r->host->opts.conf->blobs.grace_s * MS_PER_S,
+			 &out->used[QUOTA_CHURN], &out->max[QUOTA_CHURN]);
 }
 
 int account_put_usage(struct request *r, struct tally_bytes tenant)
 {
 	struct query_limits limits;
-	uint64_t window_s = 0, chunk_max = 0;
-	int err = query_limits(r->view.txn, tenant, &limits);
+	uint64_t window_s = 0;
+	int err = account_get_limits(r, r->view.txn, tenant, &limits);
 
 	if (!err)
 		err = subscribers_total(
@@ -42,18 +54,11 @@ int account_put_usage(struct request *r, struct tally_bytes tenant)
 	if (!err)
 		err = query_idem_window(
 		    r->view.txn, tenant, tally_clock_real_ns(), &window_s);
-	if (!err)
-		err = query_chunk_max(r->view.txn, tenant,
-		    tally_clock_real_ns() / NS_PER_MS,
-		    (uint64_t)r->host->opts.conf->blobs.grace_s * MS_PER_S,
-		    &chunk_max);
 	if (err)
 		return err;
 	json_u64(&r->json, "idempotency_s", window_s);
-	put_quotas(&r->json, "usage", limits.used, QUOTA_SUBSCRIBERS + 1);
-	put_quotas(&r->json, "max_limits", limits.max, QUOTAS);
-	if (chunk_max < BLOB_CHUNK)
-		json_u64(&r->json, "max_chunk_bytes", chunk_max);
+	put_quotas(&r->json, "usage", limits.used, false);
+	put_quotas(&r->json, "max_limits", limits.max, true);
 	return r->out.err;
 }
 

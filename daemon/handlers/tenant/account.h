@@ -7,6 +7,9 @@
 
 #include "daemon/handlers/handlers.h"
 
+/* Like query_limits, but with the usage and the effective limit of churn. */
+int account_get_limits(const struct request *r, struct store_txn *t,
+    struct tally_bytes tenant, struct query_limits *out) TALLY_MUST_CHECK;
 /* Add the {usage, max_limits} of a tenant in r->view to the object that is open
  * in r->json. */
 int account_put_usage(

@@ -10,7 +10,8 @@ const DAY_S = 86400;
 const ROLES = {readonly: 'readonly', readwrite: 'readwrite', admin: 'admin'};
 const STATES = {active: 'good', disabled: 'warn', deleting: 'warn'};
 const LIMITS = {
-  bytes_on_disk: ['Storage', bytes], entries: ['Entries', count], bytes_in_memory: ['Cache', bytes], events_emitted: ['Events per day', count],
+  bytes_on_disk: ['Storage', bytes], churn_bytes: ['Churn of blobs', bytes], entries: ['Entries', count],
+  bytes_in_memory: ['Cache', bytes], events_emitted: ['Events per day', count],
   subscribers: ['Subscribers', count], rate_per_second_data_limit: ['Data requests/s', count],
   rate_per_second_event_limit: ['Event requests/s', count],
 };

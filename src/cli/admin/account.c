@@ -27,6 +27,7 @@ static const struct {
 	bool (*parse)(const char *text, uint64_t *out);
 } limits[] = {
     {"bytes_on_disk", "bytes", units_parse_bytes},
+    {"churn_bytes", "churn", units_parse_bytes},
     {"entries", "entries", cli_to_number},
     {"bytes_in_memory", "cache", units_parse_bytes},
     {"events_emitted", "events", cli_to_number},

@@ -4,7 +4,13 @@
  * Chunk files are shared by content, so a tenant may address a chunk by hash
  * only if it is in the tenant's index. A chunk that none of the tenant's blobs
  * references is "loose". It occupies the disk until its grace period ends, and
- * until then counts against a limit that derives from the tenant's quota.
+ * until then counts against QUOTA_CHURN.
+ *
+ * A chunk that is stored as a patch counts with the cost of that. Its base is
+ * charged in full to a "shared" record, which is loose for as long as any of
+ * its chunks is. The base's own record becomes one of those chunks. A cost
+ * applies until the end of the grace period after the chunk's first release,
+ * and only to the form that it was claimed in: a node may store it whole later.
  *
  * The index also holds grants (CMD_CHUNK_GRANT), which expire like loose
  * chunks.
@@ -25,7 +31,9 @@ enum {
 	AGE_KEY_LEN = AGE_KEY_HEAD_LEN + 8 + BLOB_HASH_LEN,
 	/* For a tenant whose uploads have never passed through CMD_CHUNKS. */
 	GRACE_DEFAULT_MS = 3600 * 1000,
-	TRIM_STEP = 4096, /* records per command, beyond those that it adds */
+	/* Records per command, beyond those that it adds. */
+	TRIM_STEP = 4096,
+	TRIM_STEP_OF_UPDATE = 16,
 };
 
 static int64_t chunk_now_ms(const struct fsm_ctx *c)
@@ -55,9 +63,11 @@ static int grace_get(struct fsm_ctx *c, uint32_t tenant, uint64_t *out_ms)
 	return err;
 }
 
-static uint32_t loose_charge(uint32_t len)
+static uint32_t loose_charge(const struct chunk_record *r)
 {
-	return len == CMD_CHUNK_GRANT ? 0 : MAX(len, FSM_LOOSE_CHUNK_MIN);
+	if (!is_loose(r) || r->len == CMD_CHUNK_GRANT)
+		return 0;
+	return MAX(r->cost ? r->cost : r->len, FSM_LOOSE_CHUNK_MIN);
 }
 
 static struct tally_bytes age_key(uint8_t buf[AGE_KEY_LEN], uint32_t tenant,
@@ -77,26 +87,63 @@ static int chunk_replace(struct fsm_ctx *c, const uint8_t *hash,
 	const struct tally_bytes none = {NULL, 0};
 	const uint32_t tenant = c->tenant.id;
 	uint8_t key[AGE_KEY_LEN];
-	int64_t delta = 0;
 	int err = chunk_index_put(c->txn, tenant, hash, is->len ? is : NULL);
 
 	c->fsm->meter.writes += EFFECT_PUT_BYTES;
 	if (!err && !was->refs != !is->refs)
 		err = fsm_history_chunk_used(c, hash, is->refs);
-	if (!err && is_loose(was)) {
-		delta -= loose_charge(was->len);
+	if (!err && is_loose(was))
 		err = store_del(c->txn, STORE_USAGE,
 		    age_key(key, tenant, was->since_ms, hash), none);
-	}
-	if (!err && is_loose(is)) {
-		delta += loose_charge(is->len);
+	if (!err && is_loose(is))
 		err = store_put(c->txn, STORE_USAGE,
 		    age_key(key, tenant, is->since_ms, hash),
 		    tally_bytes("", 0), none);
-	}
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
-	return fsm_counter_add(c->txn, FSM_COUNT_LOOSE, tenant, delta);
+	return fsm_counter_add(c->txn, FSM_COUNT_LOOSE, tenant,
+	    (int64_t)loose_charge(is) - loose_charge(was));
+}
+
+/* Charge the base itself like a patch, since its shared record pays for it. */
+static int base_share(struct fsm_ctx *c, const uint8_t *base)
+{
+	struct chunk_record was, is;
+	const int err = chunk_index_get(c->txn, c->tenant.id, base, &was);
+
+	if (err || !was.len || was.len == CMD_CHUNK_GRANT)
+		return err;
+	is = was;
+	is.cost = FSM_LOOSE_CHUNK_MIN;
+	memcpy(is.base, base, BLOB_HASH_LEN);
+	return chunk_replace(c, base, &was, &is);
+}
+
+/* Like chunk_replace, and renew the shared record of a loose chunk's base. */
+static int chunk_update(struct fsm_ctx *c, const uint8_t *hash,
+    const struct chunk_record *was, const struct chunk_record *is)
+{
+	uint8_t key[BLOB_HASH_LEN];
+	struct chunk_record shared;
+	uint32_t len;
+	int err = chunk_replace(c, hash, was, is);
+
+	if (err || !is->cost || !is_loose(is))
+		return err;
+	for (size_t i = 0; i < sizeof(key); i++)
+		key[i] = (uint8_t)~is->base[i];
+	err = chunk_index_get(c->txn, c->tenant.id, key, &shared);
+	if (!err && !shared.len)
+		err = base_share(c, is->base);
+	if (err)
+		return err;
+	/* A base is at most an eighth longer than any of its chunks. */
+	len = shared.len ? shared.len : is->len;
+	return chunk_replace(c, key, &shared,
+	    &(struct chunk_record){.len = len,
+		.cost = len,
+		.is_shared = true,
+		.since_ms = is->since_ms});
 }
 
 /* Forget up to max of the tenant's loose chunks whose grace has ended. */
@@ -145,10 +192,13 @@ static int chunks_reference(struct fsm_ctx *c, const struct blob_list *list,
 		err = chunk_index_get(c->txn, c->tenant.id, hash, &was);
 		if (err || (sign < 0 && !was.refs))
 			continue;
-		is = (struct chunk_record){.refs = was.refs + (uint32_t)sign,
-		    .len = was.len ? was.len : blob_chunk_len(list->size, i)};
+		is = was;
+		is.refs += (uint32_t)sign;
+		is.len = was.len ? was.len : blob_chunk_len(list->size, i);
 		is.since_ms = is.refs ? 0 : c->latest_ns / NS_PER_MS;
-		err = chunk_replace(c, hash, &was, &is);
+		is.cost = was.is_released ? 0 : was.cost;
+		is.is_released = !is.refs;
+		err = chunk_update(c, hash, &was, &is);
 	}
 	return err;
 }
@@ -194,7 +244,8 @@ int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e)
 	err = chunks_reference(c, &was, &is, -1);
 	if (!err)
 		err = grace_get(c, c->tenant.id, &grace_ms);
-	return err ? err : chunks_trim(c, grace_ms, was.n + 1);
+	return err ? err
+		   : chunks_trim(c, grace_ms, was.n + TRIM_STEP_OF_UPDATE);
 }
 
 int fsm_chunks_check_stored(
@@ -223,27 +274,46 @@ int fsm_chunks_check_stored(
 
 /* --- Uploads */
 
-uint64_t fsm_loose_limit(uint64_t quota)
+uint64_t fsm_churn_limit(const struct fsm_tenant *t)
 {
-	return quota && quota < UINT64_MAX / 4
-		   ? 2 * quota + FSM_LOOSE_BYTES_EXTRA
-		   : 0;
+	const uint64_t quota = t->max[QUOTA_BYTES];
+
+	if (t->max[QUOTA_CHURN] || !quota || quota >= UINT64_MAX / 4)
+		return t->max[QUOTA_CHURN];
+	return 2 * quota + FSM_LOOSE_BYTES_EXTRA;
 }
 
-static int refuse(struct cmd_result *r, uint64_t usage, uint64_t limit)
+static int refuse(
+    struct cmd_result *r, enum quota which, uint64_t usage, uint64_t limit)
 {
-	r->limited = QUOTA_BYTES;
+	r->limited = which;
 	r->usage = usage;
 	r->limit = limit;
 	return TALLY_EQUOTA;
 }
 
-/* Check that the tenant may have the items of op, without a change. */
+/* Return whether the item at this offset will be stored in another form than
+ * the one that the chunk's cost pays for. */
+static bool changes_form(
+    const struct cmd_chunks *op, size_t at, const struct chunk_record *r)
+{
+	const bool is_patch = op->base.len && !at;
+	const uint8_t *base = is_patch ? op->base.p : op->items.p + at;
+
+	if (!r->cost || op->must_be_indexed)
+		return false;
+	return memcmp(base, r->base, BLOB_HASH_LEN) != 0 ||
+	       (is_patch && op->patch_cost > r->cost);
+}
+
+/* Check that the tenant may have the items of op, without a change. A chunk
+ * that it has already is never refused, so a write can always be undone. */
 static int chunks_check(
     struct fsm_ctx *c, const struct cmd_chunks *op, struct cmd_result *r)
 {
-	const uint64_t limit = fsm_loose_limit(c->tenant.max[QUOTA_BYTES]);
-	uint64_t loose, more = 0;
+	const uint64_t limit = fsm_churn_limit(&c->tenant);
+	bool has_new = false;
+	uint64_t loose;
 	int err =
 	    fsm_counter_get(c->txn, FSM_COUNT_LOOSE, c->tenant.id, &loose);
 
@@ -256,64 +326,92 @@ static int chunks_check(
 		if (err || len == CMD_CHUNK_GRANT)
 			continue;
 		if (!op->must_be_indexed) {
-			more += has.len ? 0 : loose_charge(len);
+			has_new |= !has.len;
 			err = len && len <= BLOB_CHUNK ? 0 : TALLY_EINVAL;
-		} else if (!is_current(&has, chunk_now_ms(c), op->grace_ms)) {
+		} else if (has.is_shared ||
+			   !is_current(&has, chunk_now_ms(c), op->grace_ms)) {
 			err = TALLY_ENOTFOUND;
 		} else if (len && len != has.len) {
 			err = TALLY_EINVAL; /* it would be charged too little */
 		}
 	}
-	if (err || !more || !limit || op->is_rebuilt || loose + more <= limit)
+	if (err || op->must_be_indexed || !limit || loose < limit ||
+	    (op->uses_margin && loose - limit < limit / 4))
 		return err;
-	r->has_number = true; /* distinguishes this limit from the quota */
-	return refuse(r, loose, limit);
+	r->has_number = !has_new;
+	return has_new ? refuse(r, QUOTA_CHURN, loose, limit) : 0;
 }
 
-/* Add the items of op to the index, or restart their grace periods. */
+/* Add one item of op to the index, or restart its grace period. */
+static int chunk_claim(
+    struct fsm_ctx *c, const struct cmd_chunks *op, size_t at)
+{
+	const uint8_t *hash = op->items.p + at;
+	struct chunk_record was, is;
+	const int err = chunk_index_get(c->txn, c->tenant.id, hash, &was);
+
+	if (err)
+		return err;
+	is = was;
+	is.since_ms = was.refs ? 0 : c->latest_ns / NS_PER_MS;
+	if (was.is_released || changes_form(op, at, &was))
+		is.cost = 0;
+	if (!was.len)
+		is.len = get_le32(hash + BLOB_HASH_LEN);
+	if (!was.len && op->base.len && !at) {
+		is.cost = op->patch_cost;
+		memcpy(is.base, op->base.p, BLOB_HASH_LEN);
+	}
+	if (was.len && is.since_ms == was.since_ms && is.cost == was.cost)
+		return 0;
+	return chunk_update(c, hash, &was, &is);
+}
+
 static int chunks_claim(struct fsm_ctx *c, const struct cmd_chunks *op)
 {
-	uint64_t grace_ms;
-	int err =
-	    fsm_counter_get(c->txn, FSM_COUNT_GRACE, c->tenant.id, &grace_ms);
+	int err = fsm_counter_set(
+	    c->txn, FSM_COUNT_GRACE, c->tenant.id, op->grace_ms);
 
-	if (!err)
-		err = fsm_counter_add(c->txn, FSM_COUNT_GRACE, c->tenant.id,
-		    (int64_t)(op->grace_ms - grace_ms));
-	for (size_t at = 0; !err && at < op->items.len; at += CMD_CHUNK_LEN) {
-		const uint8_t *hash = op->items.p + at;
-		struct chunk_record was,
-		    is = {.since_ms = c->latest_ns / NS_PER_MS};
-
-		err = chunk_index_get(c->txn, c->tenant.id, hash, &was);
-		is.len = was.len ? was.len : get_le32(hash + BLOB_HASH_LEN);
-		if (!err && !was.refs &&
-		    (!was.len || was.since_ms != is.since_ms))
-			err = chunk_replace(c, hash, &was, &is);
-	}
+	for (size_t at = 0; !err && at < op->items.len; at += CMD_CHUNK_LEN)
+		err = chunk_claim(c, op, at);
 	return err;
 }
 
 int fsm_op_chunks(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	const uint64_t quota = c->tenant.max[QUOTA_BYTES];
+	struct cmd_chunks claim = op->chunks;
 	struct fsm_usage usage;
 	int err;
 
 	if (c->space != TALLY_SPACE_BLOBS ||
 	    op->chunks.items.len % CMD_CHUNK_LEN || !op->chunks.grace_ms ||
-	    op->chunks.grace_ms > INT64_MAX)
+	    op->chunks.grace_ms > INT64_MAX ||
+	    (op->chunks.base.len && op->chunks.base.len != BLOB_HASH_LEN))
 		return TALLY_EINVAL;
 	if (quota && op->chunks.blob_size > quota) {
 		err = fsm_usage_get(c->txn, c->tenant.id, &usage);
-		return err ? err : refuse(r, usage.used[QUOTA_BYTES], quota);
+		return err ? err
+			   : refuse(r, QUOTA_BYTES, usage.used[QUOTA_BYTES],
+				 quota);
 	}
 	err = chunks_trim(c, op->chunks.grace_ms, TRIM_STEP);
 	if (!err)
 		err = chunks_check(c, &op->chunks, r);
 	if (!err)
 		err = fsm_tenant_create(c);
-	return err ? err : chunks_claim(c, &op->chunks);
+	claim.must_be_indexed |= r->has_number; /* so their forms remain */
+	return err ? err : chunks_claim(c, &claim);
+}
+
+int query_chunk_base(struct store_txn *t, const struct query_scope *s,
+    const uint8_t hash[BLOB_HASH_LEN], uint8_t out[BLOB_HASH_LEN])
+{
+	struct chunk_record has;
+	const int err = chunk_index_get(t, s->tenant, hash, &has);
+
+	memcpy(out, !err && has.cost ? has.base : hash, BLOB_HASH_LEN);
+	return err;
 }
 
 int query_chunk(struct store_txn *t, const struct query_scope *s,
@@ -327,56 +425,81 @@ int query_chunk(struct store_txn *t, const struct query_scope *s,
 	return is_current(&has, s->now_ms, grace_ms) ? 0 : TALLY_ENOTFOUND;
 }
 
-/* Subtract from *loose what chunks_trim would, until it is at most target. */
-static int subtract_expired(struct store_txn *t, uint32_t tenant,
-    int64_t now_ms, uint64_t grace_ms, uint64_t target, uint64_t *loose)
+/* Get the record of the chunk that has this key among the loose ones. */
+static int loose_get(struct store_txn *t, uint32_t tenant,
+    struct tally_bytes key, struct chunk_record *out)
 {
-	uint8_t low[AGE_KEY_LEN], zeros[BLOB_HASH_LEN] = {0};
-	const struct tally_bytes head = {
-	    age_key(low, tenant, 0, zeros).p, AGE_KEY_HEAD_LEN};
+	return key.len == AGE_KEY_LEN ? chunk_index_get(t, tenant,
+					    key.p + AGE_KEY_HEAD_LEN + 8, out)
+				      : TALLY_ECORRUPT;
+}
+
+/* Subtract from *loose what chunks_trim would, or all if nothing is current. */
+static int subtract_expired(struct store_txn *t, uint32_t tenant,
+    int64_t now_ms, uint64_t grace_ms, uint64_t *loose)
+{
+	const int64_t oldest_ms = MAX(now_ms - (int64_t)grace_ms + 1, 0);
+	uint8_t buf[AGE_KEY_LEN], zeros[BLOB_HASH_LEN] = {0};
+	const struct tally_bytes first = age_key(buf, tenant, oldest_ms, zeros);
+	const struct tally_bytes head = {buf, AGE_KEY_HEAD_LEN};
+	struct chunk_record has;
 	struct tally_bytes key;
 	struct store_iter *it;
-	int err = store_iter_open(t, STORE_USAGE, &it);
+	int err = store_seek(t, STORE_USAGE, first, head.len, &key, NULL);
 
-	if (err)
-		return err;
+	if (err == TALLY_ENOTFOUND)
+		*loose = 0;
+	if (err || (err = store_iter_open(t, STORE_USAGE, &it)))
+		return err == TALLY_ENOTFOUND ? 0 : err;
 	store_iter_limit(it, head);
 	err = store_iter_seek(it, head, &key, NULL);
-	for (unsigned i = 0; !err && i<TRIM_STEP && * loose> target; i++) {
-		struct chunk_record has;
-
-		if (key.len != AGE_KEY_LEN)
-			break;
-		err = chunk_index_get(
-		    t, tenant, key.p + AGE_KEY_HEAD_LEN + 8, &has);
+	for (unsigned i = 0; !err && i < TRIM_STEP; i++) {
+		err = loose_get(t, tenant, key, &has);
 		if (err || is_current(&has, now_ms, grace_ms))
 			break;
-		*loose -= MIN(*loose, loose_charge(has.len));
+		*loose -= MIN(*loose, loose_charge(&has));
 		err = store_iter_next(it, &key, NULL);
 	}
 	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-int query_chunk_max(struct store_txn *t, struct tally_bytes tenant,
-    int64_t now_ms, uint64_t grace_ms, uint64_t *out_bytes)
+int query_churn(struct store_txn *t, struct tally_bytes tenant, int64_t now_ms,
+    uint64_t grace_ms, uint64_t *out_used, uint64_t *out_max)
 {
 	struct fsm_tenant found = {0};
 	int err = tenant_get(t, tenant, &found);
-	const uint64_t limit = fsm_loose_limit(found.max[QUOTA_BYTES]);
-	uint64_t loose;
 
-	*out_bytes = BLOB_CHUNK;
-	if (err || !limit)
+	*out_used = 0;
+	*out_max = fsm_churn_limit(&found);
+	if (!err && found.id)
+		err = fsm_counter_get(t, FSM_COUNT_LOOSE, found.id, out_used);
+	if (err || !*out_used)
 		return err;
-	err = fsm_counter_get(t, FSM_COUNT_LOOSE, found.id, &loose);
-	if (!err)
-		err = subtract_expired(
-		    t, found.id, now_ms, grace_ms, limit - BLOB_CHUNK, &loose);
-	if (err)
-		return err;
-	*out_bytes = loose + FSM_LOOSE_CHUNK_MIN > limit
-			 ? 0
-			 : MIN(limit - loose, *out_bytes);
-	return 0;
+	return subtract_expired(t, found.id, now_ms, grace_ms, out_used);
+}
+
+/* --- Early collection; see blob_collect in daemon/blob/blob.h */
+
+int query_chunk_epoch(struct store_txn *t, uint64_t *out)
+{
+	const int err = fsm_counter_get(t, FSM_COUNT_EPOCH, 0, out);
+
+	++*out;
+	return err;
+}
+
+int fsm_op_collect(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	(void)op, (void)r;
+	return fsm_counter_add(c->txn, FSM_COUNT_EPOCH, 0, 1);
+}
+
+int fsm_chunks_check_epoch(struct fsm_ctx *c, uint64_t epoch)
+{
+	uint64_t current;
+	const int err = query_chunk_epoch(c->txn, &current);
+
+	return err || epoch == current ? err : TALLY_EAGAIN;
 }

@@ -80,7 +80,7 @@ static int holdings_get(struct store_txn *t, struct tally_bytes name,
 	};
 	int err = query_limits(t, name, &out->quotas);
 
-	out->loose_bytes_max = fsm_loose_limit(tenant->max[QUOTA_BYTES]);
+	out->loose_bytes_max = fsm_churn_limit(tenant);
 	out->idem_bytes_max = fsm_idem_limit(tenant->max[QUOTA_BYTES]);
 	for (size_t i = 0; !err && i < sizeof(counters) / sizeof(*counters);
 	     i++)

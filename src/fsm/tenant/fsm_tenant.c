@@ -8,13 +8,14 @@
 
 /* Tenant records (see doc/dev/FORMAT.md), their creation and their limits. */
 enum {
-	TENANT_VERSION = 4,
+	TENANT_VERSION = 5,
 	TENANT_1_LEN = 24,
-	TENANT_2_LEN = 8 + 8 * QUOTAS + 24,
+	TENANT_2_LEN = 8 + 8 * QUOTA_CHURN + 24,
 	TENANT_3_LEN = TENANT_2_LEN + 17,
+	TENANT_4_LEN = TENANT_3_LEN + 8,
 };
 _Static_assert(
-    TENANT_RECORD_MAX == TENANT_3_LEN + 8, "version 4 is the longest");
+    TENANT_RECORD_MAX == TENANT_4_LEN + 8, "version 5 is the longest");
 
 static const int64_t TENANT_EVENTS_NS = 86400 * INT64_C(1000000000);
 
@@ -33,13 +34,13 @@ bool tenant_is_built_in(struct tally_bytes name)
 struct tally_bytes fsm_tenant_encode(
     const struct fsm_tenant *t, uint8_t rec[TENANT_RECORD_MAX])
 {
-	static const size_t lengths[] = {
-	    0, TENANT_1_LEN, TENANT_2_LEN, TENANT_3_LEN, TENANT_RECORD_MAX};
+	static const size_t lengths[] = {0, TENANT_1_LEN, TENANT_2_LEN,
+	    TENANT_3_LEN, TENANT_4_LEN, TENANT_RECORD_MAX};
 	uint64_t more = t->events | (uint64_t)t->events_ns | t->ended;
 	uint8_t *p = rec + 8;
 	uint32_t version;
 
-	for (int i = 0; i < QUOTAS; i++, p += 8) {
+	for (int i = 0; i < QUOTA_CHURN; i++, p += 8) {
 		put_le64(p, t->max[i]);
 		more |= i > QUOTA_ENTRIES ? t->max[i] : 0;
 	}
@@ -50,7 +51,10 @@ struct tally_bytes fsm_tenant_encode(
 	put_le64(p + 32, (uint64_t)t->created_ns);
 	p[40] = t->is_deleting;
 	put_le64(p + 41, (uint64_t)t->origin);
-	if (t->origin)
+	put_le64(p + 49, t->max[QUOTA_CHURN]);
+	if (t->max[QUOTA_CHURN])
+		version = 5;
+	else if (t->origin)
 		version = 4;
 	else if (t->created || t->is_deleting)
 		version = 3;
@@ -68,7 +72,7 @@ int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out)
 	struct tally_reader r = tally_reader(rec.p, rec.len);
 	struct fsm_tenant t = {0};
 	const uint32_t version = rd_le32(&r);
-	const int n = version == 1 ? QUOTA_ENTRIES + 1 : QUOTAS;
+	const int n = version == 1 ? QUOTA_ENTRIES + 1 : QUOTA_CHURN;
 
 	if (!r.bad && rec.p[0] > TENANT_VERSION)
 		return TALLY_EVERSION;
@@ -87,6 +91,8 @@ int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out)
 	}
 	if (version >= 4)
 		t.origin = (int64_t)rd_le64(&r);
+	if (version >= 5)
+		t.max[QUOTA_CHURN] = rd_le64(&r);
 	if (r.bad || r.left || version == 0 || version > TENANT_VERSION)
 		return TALLY_ECORRUPT;
 	*out = t;

@@ -855,7 +855,10 @@ SCHEMA(quota,
     ARG(events_emitted, U64, 0, "events published in 24 hours")
     ARG(subscribers, U64, 0, "subscriptions on all nodes")
     ARG(rate_per_second_data_limit, U64, 0, "data requests per node")
-    ARG(rate_per_second_event_limit, U64, 0, "event requests per node"))
+    ARG(rate_per_second_event_limit, U64, 0, "event requests per node")
+    ARG(churn_bytes, U64, 0,
+        "bytes of blobs that were replaced, deleted or left uncommitted within blobs.grace; "
+        "0 means twice bytes_on_disk plus 16 MiB"))
 
 OP(limits_set,
     ACCOUNT_ARGS

@@ -70,7 +70,9 @@ OP(blob_chunk_get,
     .details = "Like every request that names chunks, it fails with TALLY_ENODATA if no node has one.",
     .result = "application/octet-stream")
 
-OP_NO_ARGS(blob_chunk_set,
+OP(blob_chunk_set,
+    ARG(use_margin, BOOL, 0,
+        "exceed the limit churn_bytes by up to a quarter, as blob/patch does"),
     .routes = {V1 "blob/chunk"}, .methods = OP_POST | OP_PUT,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
     .flags = OP_TENANT | OP_GROWS | OP_RAW_BODY | OP_STREAMED,

@@ -34,7 +34,9 @@ OP_NO_ARGS(gc,
     .routes = {"/admin/gc"}, .methods = OP_POST, .role = OP_ADMIN,
     .slow = true, .cli = "gc", .ctl = "ctl/gc",
     .help = "remove this node's unused chunks and release free memory",
-    .details = "Chunks that were used within blobs.grace are retained.",
+    .details = "Chunks that were used within blobs.grace are retained. "
+        "While a node's disk for blobs is full, every node instead removes all that are not in use, "
+        "which takes 12 seconds and may fail an upload or a revert.",
     .result = "{removed_chunks, removed_bytes, retained_chunks, message}")
 
 OP(log_truncate,

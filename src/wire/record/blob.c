@@ -39,6 +39,14 @@ void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN])
 	(void)crypto_generichash(out, BLOB_HASH_LEN, data.p, data.len, NULL, 0);
 }
 
+bool chunk_has_hash(struct tally_bytes data, const uint8_t hash[BLOB_HASH_LEN])
+{
+	uint8_t is[BLOB_HASH_LEN];
+
+	chunk_hash(data, is);
+	return memcmp(is, hash, sizeof(is)) == 0;
+}
+
 void blob_hex(const uint8_t hash[BLOB_HASH_LEN], char out[BLOB_HEX_LEN + 1])
 {
 	(void)sodium_bin2hex(out, BLOB_HEX_LEN + 1, hash, BLOB_HASH_LEN);

@@ -51,6 +51,7 @@ int blob_list_decode(
 
 /* Compute the name of a chunk from its content (RFC 7693). */
 void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN]);
+bool chunk_has_hash(struct tally_bytes data, const uint8_t hash[BLOB_HASH_LEN]);
 void blob_hex(const uint8_t hash[BLOB_HASH_LEN], char out[BLOB_HEX_LEN + 1]);
 /* Parse a lower-case hexadecimal hash. Returns false if it is malformed. */
 bool blob_unhex(struct tally_bytes hex, uint8_t out[BLOB_HASH_LEN]);

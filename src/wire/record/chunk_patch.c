@@ -28,8 +28,9 @@ void chunk_patch_put_extent(
 	tally_buf_put(out, data.p, data.len);
 }
 
-bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
-    size_t max, struct tally_buf *out)
+/* Like chunk_patch_make, for parts of two chunks that begin at offset. */
+static bool compare(struct tally_bytes data, struct tally_bytes base,
+    size_t offset, size_t max, struct tally_buf *out)
 {
 	const size_t start = out->len;
 
@@ -51,9 +52,33 @@ bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
 			return false;
 		}
 		chunk_patch_put_extent(
-		    at, tally_bytes(data.p + at, end - at), out);
+		    offset + at, tally_bytes(data.p + at, end - at), out);
 	}
 	return true;
+}
+
+bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
+    size_t max, struct tally_buf *out)
+{
+	return compare(data, base, 0, max, out);
+}
+
+bool chunk_edit_invert(
+    const struct chunk_edit *e, struct tally_bytes base, struct tally_buf *out)
+{
+	struct tally_reader r = tally_reader(e->extents.p, e->extents.len);
+	bool fits = e->len >= base.len;
+
+	while (fits && r.left) {
+		const size_t at = rd_le32(&r);
+		const struct tally_bytes new = rd_bytes(&r, rd_le32(&r));
+
+		if (at < base.len)
+			fits = compare(tally_bytes(base.p + at,
+					   MIN(new.len, base.len - at)),
+			    new, at, out->limit - out->len, out);
+	}
+	return fits && !out->err;
 }
 
 /* Check the extents against len, and write them unless chunk is NULL. */
@@ -87,6 +112,17 @@ bool chunk_edit_is_valid(const struct chunk_edit *e)
 {
 	return e->len && e->len <= BLOB_CHUNK &&
 	       chunk_patch_is_valid(e->extents, e->len);
+}
+
+void chunk_edit_apply(
+    const struct chunk_edit *e, uint8_t *buf, uint32_t base_len)
+{
+	int err;
+
+	if (e->len > base_len)
+		memset(buf + base_len, 0, e->len - base_len);
+	err = walk(e->extents, buf, e->len);
+	tally_assert(!err);
 }
 
 size_t chunk_patch_start(struct tally_bytes extents)

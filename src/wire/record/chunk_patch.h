@@ -50,6 +50,14 @@ int chunk_patch_apply_chain(
 
 /* Report whether e yields 1 to BLOB_CHUNK bytes, which contain its extents. */
 bool chunk_edit_is_valid(const struct chunk_edit *e);
+/* buf has BLOB_CHUNK bytes, and begins with the base_len bytes of the base of
+ * e, which must be valid. Replace them by the result. */
+void chunk_edit_apply(
+    const struct chunk_edit *e, uint8_t *buf, uint32_t base_len);
+/* Append the extents that turn the result of the valid edit e back into its
+ * base. Returns false if e cuts that, or they exceed the limit of out. */
+bool chunk_edit_invert(
+    const struct chunk_edit *e, struct tally_bytes base, struct tally_buf *out);
 
 /* An item of cmd_set.patches. */
 struct chunk_patch {

@@ -71,7 +71,7 @@ static const struct field cmd_shared[] = {
 	SHARED(mode, CMD_T_ATTRS), SHARED(ttl_ms, CMD_T_ATTRS),
 	SHARED(default_ttl_ms, CMD_T_ATTRS), SHARED(max_size, CMD_T_ATTRS),
 	SHARED(value, CMD_T_CONTENTS), SHARED(new_ino, CMD_T_CONTENTS),
-	F(fence.job), F(fence.abandoned),
+	F(fence.job), F(fence.abandoned), F(chunk_epoch),
 };
 
 #define TARGET F16(to.key), F(to.at), F(to.parent)
@@ -79,8 +79,8 @@ static const struct field cmd_shared[] = {
 	F(lock.is_posix), F(lock.start), F(lock.end), F(lock.wait)
 #define LIMITS F(limits.mask), F(limits.max[0]), F(limits.max[1]), \
 	F(limits.max[2]), F(limits.max[3]), F(limits.max[4]), \
-	F(limits.max[5]), F(limits.max[6])
-_Static_assert(QUOTAS == 7, "LIMITS must list every quota");
+	F(limits.max[5]), F(limits.max[6]), F(limits.max[7])
+_Static_assert(QUOTAS == 8, "LIMITS must list every quota");
 #define UNDO F(undo.policy), F(undo.omits_keys), F(undo.omits_blobs), \
 	F(undo.saved_revision), F(undo.planned_writes)
 #define TREE F(undo.tree.id), F(undo.tree.parts), F(undo.tree.items), \
@@ -105,7 +105,8 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	[CMD_PUBLISH] = {F(publish.max_events), F(publish.max_bytes)},
 	[CMD_CHUNKS] = {F(chunks.items), F(chunks.grace_ms),
 	    F(chunks.blob_size), F(chunks.must_be_indexed),
-	    F(chunks.is_rebuilt)},
+	    F(chunks.uses_margin), F8(chunks.base),
+	    F(chunks.patch_cost)},
 	[CMD_EXPIRE] = {F(expire.max_entries), F(expire.cache_bytes)},
 	[CMD_SESSION_OPEN] = {F(session.uid), F(session.lease_ms),
 	    F16(session.holder)},
@@ -619,8 +620,8 @@ int cmd_result_decode(struct tally_reader *in, struct cmd_result *r)
 	v.succeeded = flags & RESULT_SUCCEEDED;
 	v.limited = (enum quota)((flags & RESULT_LIMITED_1 ? 1U : 0U) |
 				 (unsigned)flags >> RESULT_LIMITED_2 << 1);
-	if (v.limited >= QUOTAS)
-		return TALLY_EVERSION;
+	_Static_assert(
+	    QUOTAS == 8, "the flags can name every quota, and no other");
 	if (v.has_number)
 		v.number = (int64_t)rd_le64(in);
 	if (v.err == TALLY_EQUOTA) {

@@ -161,6 +161,9 @@ struct cmd {
 	struct tally_bytes idem; /* idempotency key */
 	struct cmd_caller caller;
 	struct cmd_fence fence;
+	/* The query_chunk_epoch in which the proposer has found the blob chunks
+	 * that the command needs, or 0. Any other gives TALLY_EAGAIN. */
+	uint64_t chunk_epoch;
 
 	/* CMD_T_PATH: the entry. CMD_T_SCOPE has only the key. */
 	struct tally_bytes key; /* a path */

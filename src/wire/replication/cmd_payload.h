@@ -105,13 +105,19 @@ struct cmd_publish {
  * right to one. It is free of charge, and need not be indexed already. */
 #define CMD_CHUNK_GRANT UINT32_MAX
 
-/* Add chunks to the tenant's index, or restart their grace periods. */
+/* Add chunks to the tenant's index, or restart their grace periods. At
+ * QUOTA_CHURN, a new one is refused. If there is none, the result has a number,
+ * and the chunks must not be stored again. */
 struct cmd_chunks {
 	struct tally_bytes items; /* of CMD_CHUNK_LEN bytes each */
 	uint64_t grace_ms;
 	uint64_t blob_size;   /* so far; refused if it exceeds the quota */
 	bool must_be_indexed; /* TALLY_ENOTFOUND for a chunk that is new */
-	bool is_rebuilt;      /* by a revert, so that no limit applies */
+	bool uses_margin;     /* may exceed QUOTA_CHURN by a quarter */
+	/* If the first item is stored as a patch: the hash of its base, and the
+	 * bytes that it takes. */
+	struct tally_bytes base;
+	uint32_t patch_cost;
 };
 
 /* Remove the entries that are due or, in the cache namespace, evict entries. */

@@ -68,4 +68,5 @@ X(CMD_ROLLOUT_CONTROL, 49, "rollout_control", rollout_control,
     CMD_T_SCOPE | CMD_T_BLOBS)
 X(CMD_VOTERS, 50, "voters", voters, CMD_T_NO_TENANT)
 X(CMD_LOCK_REVOKE, 51, "lock_revoke", lock_revoke, CMD_T_PATH | CMD_T_BLOBS)
+X(CMD_COLLECT, 52, "collect", collect, CMD_T_NO_TENANT)
 /* clang-format on */

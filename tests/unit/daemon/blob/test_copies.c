@@ -29,6 +29,7 @@ static struct object_table objects;
 static enum { PUTS_WORK, PUTS_FAIL, PUTS_CORRUPT } put_mode;
 static struct tally_bytes peer_response;
 static bool is_referenced;
+static uint64_t epoch;
 
 /* --- test doubles */
 
@@ -38,6 +39,9 @@ WRAP(bucket_io_get);
 WRAP(bucket_io_delete);
 WRAP(bucket_io_list);
 WRAP(blob_used);
+WRAP(blob_list_all);
+WRAP(blob_catch_up);
+WRAP(blob_epoch);
 WRAP(store_cluster_id);
 WRAP(cluster_members);
 WRAP(transport_call);
@@ -93,6 +97,24 @@ int __wrap_blob_used(
 	return 0;
 }
 
+int __wrap_blob_list_all(
+    struct blob *b, struct tally_buf *out, struct tally_buf *out_current)
+{
+	return __wrap_blob_used(b, out, out_current);
+}
+
+int __wrap_blob_catch_up(struct blob *b)
+{
+	(void)b;
+	return 0;
+}
+
+uint64_t __wrap_blob_epoch(struct blob *b)
+{
+	(void)b;
+	return epoch;
+}
+
 const uint8_t *__wrap_store_cluster_id(const struct store *s)
 {
 	(void)s;
@@ -122,6 +144,7 @@ static void setup(void)
 	chunk_dir = tally_format("%s/blobs", dir);
 	put_mode = PUTS_WORK;
 	is_referenced = false;
+	epoch = 0;
 	chunk_hash(CONTENT, hash);
 	blob = (struct blob){.opts = {.directory = {chunk_dir, dir, cluster},
 				 .bucket = {.location = "s3://test",
@@ -285,10 +308,10 @@ START_TEST(wrong_bytes_from_a_member_are_not_stored)
 {
 	uint32_t len;
 
-	peer_response = GARBAGE;
+	peer_response = tally_bytes("garbage", 8); /* with its form */
 	ck_assert_int_eq(blob_fetch(&blob, hash, buf, &len), TALLY_ENOTFOUND);
 	ck_assert(!chunk_exists(blob.chunks, hash));
-	peer_response = CONTENT;
+	peer_response = tally_bytes("content", 8);
 	ck_assert(!blob_fetch(&blob, hash, buf, &len));
 	ck_assert(chunk_exists(blob.chunks, hash));
 }
@@ -314,9 +337,44 @@ START_TEST(nothing_is_collected_until_the_last_hold_ends)
 }
 END_TEST
 
+static bool survives_collection(void)
+{
+	struct chunk_stats stats;
+
+	ck_assert_int_eq(blob_collect(&blob, &stats), 0);
+	test_clock_advance(1);
+	return chunk_exists(blob.chunks, hash);
+}
+
+START_TEST(an_early_collection_needs_a_new_epoch_and_notice)
+{
+	blob.opts.grace_s = 3600;
+	ck_assert(!chunk_put(blob.chunks, hash, CONTENT));
+	ck_assert(survives_collection());
+	test_clock_advance(BLOB_NOTICE_MS);
+	epoch++;
+	ck_assert(survives_collection()); /* this gives notice */
+	ck_assert_uint_eq(blob_grace_s(&blob), BLOB_NOTICE_MS / 1000);
+	epoch++;
+	ck_assert(survives_collection());
+	test_clock_advance(BLOB_NOTICE_MS);
+	ck_assert(survives_collection()); /* a commit may be under way */
+	ck_assert(chunk_touch(blob.chunks, hash));
+	epoch++;
+	test_clock_advance(1);
+	ck_assert(survives_collection());
+	test_clock_advance(BLOB_NOTICE_MS);
+	epoch++;
+	ck_assert(!survives_collection());
+	test_clock_advance(2 * BLOB_NOTICE_MS);
+	ck_assert_uint_eq(blob_grace_s(&blob), 3600);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {
+	    an_early_collection_needs_a_new_epoch_and_notice,
 	    referenced_chunk_retains_a_valid_copy_or_all_remains,
 	    each_condemned_copy_gets_the_whole_grace_period,
 	    copy_stays_condemned_if_the_next_list_is_not_stored,

@@ -198,7 +198,13 @@ static struct chunk_stats collect(
 	struct chunk_stats s;
 
 	ck_assert_int_eq(
-	    chunk_collect(c, used, n, tally_bytes(NULL, 0), grace_ms, &s), 0);
+	    chunk_collect(c,
+		&(struct chunk_collection){
+		    .current = tally_bytes(used, n * BLOB_HASH_LEN),
+		    .expired_ms = tally_clock_mono_ms() - grace_ms + 1,
+		    .may_rewrite = true},
+		&s),
+	    0);
 	return s;
 }
 
@@ -259,179 +265,257 @@ START_TEST(hashes_are_sorted_once)
 }
 END_TEST
 
-/* --- split chunks; each is a prefix of log_data */
+/* --- patches; each version is a change of the previous one */
 
-enum { BASE = 200000, LINE = 100 };
-static uint8_t log_data[2 * BASE];
+enum { BASE = 200000, LINE = 100, BLOCK = 4096, VERSIONS = 300 };
 
-static void log_hash(size_t len, uint8_t out[BLOB_HASH_LEN])
+static struct version {
+	uint8_t hash[BLOB_HASH_LEN];
+	uint32_t len;
+	bool is_patch;
+} versions[VERSIONS];
+static size_t nversions;
+static uint8_t content[BLOB_CHUNK];
+static uint64_t seed;
+
+static void scramble(size_t at, size_t len)
 {
-	chunk_hash(tally_bytes(log_data, len), out);
+	while (len--)
+		content[at++] = (uint8_t)(run_rand(&seed) >> 32);
 }
 
-/* Get the path of a chunk, with a suffix. */
-static const char *log_path(size_t len, const char *suffix)
+static const char *version_path(size_t i)
 {
 	static char path[300];
-	uint8_t hash[BLOB_HASH_LEN];
 
-	log_hash(len, hash);
-	path_of(hash, path);
-	(void)snprintf(path + strlen(path), 10, "%s", suffix);
+	path_of(versions[i].hash, path);
+	(void)snprintf(path + strlen(path), 10, "%s",
+	    versions[i].is_patch ? ".patch" : "");
 	return path;
 }
 
-static bool log_is_split(size_t len)
+/* Store the first len bytes of the content as the next version. */
+static bool version_put(uint32_t len)
 {
+	const struct tally_bytes data = tally_bytes(content, len);
+	struct tally_buf patch = tally_buf(PATCH_FILE_MAX);
+	struct version *v = &versions[nversions++];
+
+	chunk_hash(data, v->hash);
+	v->len = len;
+	if (nversions > 1)
+		chunk_make_patch(c, v->hash, data, v[-1].hash, NULL, &patch);
+	v->is_patch = patch.len;
+	ck_assert_int_eq(patch.len ? chunk_put_patch(c, v->hash, data,
+					 tally_buf_bytes(&patch))
+				   : chunk_put(c, v->hash, data),
+	    0);
+	tally_buf_fini(&patch);
+	return v->is_patch;
+}
+
+/* Read a version in each way. */
+static int version_get(size_t i)
+{
+	static uint8_t part[BLOB_CHUNK];
+	const struct version *v = &versions[i];
+	uint32_t len = 0;
+	const int err = chunk_get_fast(c, v->hash, buf, &len);
+
+	ck_assert_int_eq(chunk_get(c, v->hash, buf, &len), err);
+	if (err)
+		return err;
+	ck_assert(chunk_has_hash(tally_bytes(buf, len), v->hash));
+	ck_assert_uint_eq(chunk_length(c, v->hash), v->len);
+	for (int k = 0; k < 3; k++) {
+		const uint32_t at = (uint32_t)(run_rand(&seed) >> 32) % len;
+
+		memset(part, 1, len);
+		ck_assert_int_eq(
+		    chunk_get_range(c, v->hash,
+			(struct chunk_range){at, at + BLOCK}, part, &len),
+		    0);
+		ck_assert_mem_eq(
+		    part + at, buf + at, len - at < BLOCK ? len - at : BLOCK);
+	}
+	return 0;
+}
+
+/* Store a base and two patches. */
+static void versions_start(void)
+{
+	nversions = 0;
+	seed = 1;
+	memset(content, 0, sizeof(content));
+	for (uint32_t lines = 0; lines < 3; lines++) {
+		scramble(
+		    lines ? BASE + (lines - 1) * LINE : 0, lines ? LINE : BASE);
+		ck_assert_int_eq(version_put(BASE + lines * LINE), lines > 0);
+	}
+}
+
+START_TEST(random_changes_cost_at_most_twice_their_patches)
+{
+	uint64_t patch_bytes = 0, whole_bytes = 0;
+	uint32_t len = BASE + 2 * LINE;
 	struct stat st;
 
-	ck_assert_int_eq(stat(log_path(len, ""), &st), 0);
-	return S_ISDIR(st.st_mode);
-}
+	versions_start();
+	while (nversions < VERSIONS) {
+		const uint32_t n = (uint32_t)(run_rand(&seed) >> 32);
+		const uint32_t size = 1 + n / 4 % 600;
 
-static void log_put(size_t len)
-{
-	uint8_t hash[BLOB_HASH_LEN];
-
-	log_hash(len, hash);
-	ck_assert_int_eq(
-	    chunk_put_shared(c, hash, tally_bytes(log_data, len)), 0);
-}
-
-static int log_get(size_t len)
-{
-	uint8_t hash[BLOB_HASH_LEN];
-	uint32_t got = 0;
-	int err;
-
-	log_hash(len, hash);
-	err = chunk_get_fast(c, hash, buf, &got);
-	ck_assert_int_eq(chunk_get(c, hash, buf, &got), err);
-	ck_assert(err || (got == len && memcmp(buf, log_data, len) == 0));
-	return err;
-}
-
-/* Store a base and two split chunks. */
-static void log_start(void)
-{
-	uint64_t seed = 1;
-
-	for (size_t i = 0; i < sizeof(log_data); i++)
-		log_data[i] = (uint8_t)(run_rand(&seed) >> 32);
-	for (size_t lines = 0; lines < 3; lines++) {
-		log_put(BASE + lines * LINE);
-		ck_assert_int_eq(log_is_split(BASE + lines * LINE), lines > 0);
+		if (n % 8 == 0) /* a hole */
+			len += size * 10;
+		else if (n % 8 == 4)
+			memset(content + (len -= size), 0, size);
+		else if (n % 4 == 1)
+			scramble((len += size) - size, size);
+		else
+			scramble(n % (len - size - 8), size + 8);
+		(void)version_put(len);
+		ck_assert_int_eq(stat(version_path(nversions - 1), &st), 0);
+		if (versions[nversions - 1].is_patch)
+			patch_bytes += patch_file_cost((size_t)st.st_size);
+		else
+			whole_bytes += len;
 	}
-}
-
-static void assert_no_temporary_files(void)
-{
-	char path[256];
-
-	(void)snprintf(path, sizeof(path), "%s/tmp", dir);
-	ck_assert_int_eq(rmdir(path), 0);
-}
-
-START_TEST(split_chunk_outlives_its_predecessors)
-{
-	uint8_t last[BLOB_HASH_LEN];
-	struct chunk_stats stats;
-	struct stat st;
-
-	log_start();
-	ck_assert_int_eq(stat(log_path(BASE + 2 * LINE, "/tail"), &st), 0);
-	ck_assert_int_eq(st.st_size, 2 * LINE);
-	for (size_t lines = 0; lines < 3; lines++)
-		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
-	log_hash(BASE + 2 * LINE, last);
-	ck_assert_int_eq(
-	    chunk_collect(c, last, 1, tally_bytes(NULL, 0), 60000, &stats), 0);
-	ck_assert_uint_eq(stats.bytes, BASE + 2 * (BASE / 3) + 3 * LINE);
-	ck_assert_int_eq(
-	    chunk_collect(c, last, 1, tally_bytes(NULL, 0), 0, &stats), 0);
-	ck_assert_uint_eq(stats.removed, 2);
-	ck_assert_int_eq(
-	    chunk_collect(c, last, 1, tally_bytes(NULL, 0), 0, &stats), 0);
-	ck_assert_uint_eq(stats.bytes, BASE + 2 * LINE);
-	ck_assert_int_eq(log_get(BASE + LINE), TALLY_ENOTFOUND);
-	log_put(BASE + 3 * LINE);
-	ck_assert(log_is_split(BASE + 3 * LINE));
-	chunks_close(c);
-	c = open_chunks(0);
-	ck_assert(chunk_touch(c, last) && chunk_prefetch(c, last));
-	chunk_remove(c, last);
-	ck_assert(!chunk_touch(c, last));
-	ck_assert_int_eq(log_get(BASE + 3 * LINE), 0);
-	assert_no_temporary_files();
+	ck_assert_uint_gt(whole_bytes, 0);
+	ck_assert_uint_lt(whole_bytes, patch_bytes * 11 / 10);
+	ck_assert_uint_lt(patch_bytes, whole_bytes + len);
+	for (size_t i = 0; i < VERSIONS; i++)
+		ck_assert_int_eq(version_get(i), 0);
 }
 END_TEST
 
-START_TEST(tails_cost_no_more_than_a_new_base)
+START_TEST(a_short_or_much_changed_chunk_is_whole)
 {
-	unsigned whole = 0;
+	versions_start();
+	ck_assert(version_put(BASE - 1));
+	ck_assert(!version_put(BASE * 7 / 8));
+	scramble(0, BASE / 2);
+	ck_assert(!version_put(BASE));
+	ck_assert(!version_put(LINE));
+	ck_assert(!version_put(2 * LINE));
+}
+END_TEST
 
-	log_start();
-	for (size_t lines = 3; lines < 60; lines++) {
-		log_put(BASE + lines * LINE);
-		whole += !log_is_split(BASE + lines * LINE);
-		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
+START_TEST(a_base_has_the_use_of_its_patches)
+{
+	struct chunk_collection what = {
+	    .retained = tally_bytes(versions[2].hash, BLOB_HASH_LEN),
+	    .expired_ms = INT64_MAX};
+	struct chunk_stats s;
+
+	versions_start();
+	for (int i = 0; i < 2; i++)
+		ck_assert_int_eq(chunk_collect(c, &what, &s), 0);
+	ck_assert_uint_eq(s.removed, 1);
+	ck_assert_uint_eq(s.bytes_by_use[CHUNK_RETAINED], BASE + BLOCK);
+	ck_assert_int_eq(version_get(1), TALLY_ENOTFOUND);
+	ck_assert_int_eq(version_get(2), 0);
+	what = (struct chunk_collection){
+	    .expired_ms = INT64_MAX, .only_counts = true};
+	ck_assert_int_eq(chunk_collect(c, &what, &s), 0);
+	ck_assert_uint_eq(s.bytes_by_use[CHUNK_UNUSED], BASE + BLOCK);
+	ck_assert_uint_eq(collect(NULL, 0, 0).removed, 2);
+}
+END_TEST
+
+START_TEST(an_expired_base_is_replaced_by_the_chunks_in_use)
+{
+	test_clock_freeze();
+	versions_start();
+	(void)collect(versions[2].hash, 1, 100);
+	test_clock_advance(60);
+	ck_assert(chunk_touch(c, versions[1].hash)); /* and its base */
+	test_clock_advance(60);
+	ck_assert_uint_eq(collect(versions[2].hash, 1, 100).removed, 0);
+	ck_assert_int_eq(access(version_path(2), F_OK), 0);
+	test_clock_advance(60);
+	ck_assert_uint_eq(collect(versions[2].hash, 1, 100).removed, 2);
+	ck_assert_uint_eq(chunk_usage(c).bytes, versions[2].len);
+	ck_assert_int_eq(version_get(2), 0);
+}
+END_TEST
+
+START_TEST(a_patch_does_not_retain_a_whole_copy)
+{
+	const struct tally_bytes data = tally_bytes(content, BASE + 2 * LINE);
+	struct tally_buf patch = tally_buf(PATCH_FILE_MAX);
+	const uint8_t *hash = versions[2].hash;
+	uint32_t len;
+
+	test_clock_freeze();
+	versions_start();
+	ck_assert_int_eq(chunk_get_patch(c, hash, buf, &len, &patch), 0);
+	ck_assert_int_eq(chunk_put(c, hash, data), 0);
+	(void)collect(NULL, 0, 100);
+	test_clock_advance(100);
+	ck_assert_int_eq(
+	    chunk_put_patch(c, hash, data, tally_buf_bytes(&patch)), 0);
+	ck_assert(chunk_touch(c, hash));
+	(void)collect(NULL, 0, 100);
+	ck_assert_uint_eq(chunk_usage(c).bytes, BASE + BLOCK);
+	ck_assert_int_eq(version_get(2), 0);
+	tally_buf_fini(&patch);
+}
+END_TEST
+
+START_TEST(an_unreadable_patch_keeps_its_base)
+{
+	const struct chunk_collection what = {
+	    .current = tally_bytes(versions[2].hash, BLOB_HASH_LEN),
+	    .expired_ms = INT64_MAX};
+	struct chunk_stats s;
+
+	versions_start();
+	ck_assert_int_eq(chunk_collect(c, &what, &s), 0);
+	ck_assert_int_eq(unlink(version_path(2)), 0);
+	ck_assert_int_eq(mkdir(version_path(2), 0700), 0);
+	ck_assert_int_eq(chunk_collect(c, &what, &s), TALLY_EIO);
+	ck_assert_int_eq(version_get(0), 0);
+}
+END_TEST
+
+START_TEST(each_fault_of_a_patch_or_its_base_is_detected)
+{
+	for (size_t fault = 0; fault < 8; fault++) {
+		const char *path;
+		struct stat st;
+		FILE *f;
+
+		versions_start();
+		path = version_path(fault % 2 ? 2 : 0);
+		ck_assert_int_eq(stat(path, &st), 0);
+		ck_assert_ptr_nonnull(f = fopen(path, "r+"));
+		if (fault / 2 == 0)
+			ck_assert_int_eq(unlink(path), 0);
+		else if (fault / 2 == 1)
+			ck_assert_int_eq(truncate(path, st.st_size / 2), 0);
+		else if (!fseek(
+			     f, fault / 2 == 2 ? 0 : st.st_size - 4, SEEK_SET))
+			(void)fputs("rot!", f);
+		ck_assert_int_eq(fclose(f), 0);
+		ck_assert_int_ne(version_get(2), 0);
+		ck_assert(fault / 2 || !chunk_exists(c, versions[2].hash));
 	}
-	ck_assert_uint_eq(whole, 2);
-	assert_no_temporary_files();
-}
-END_TEST
-
-START_TEST(only_an_extension_is_split)
-{
-	log_start();
-	log_data[BASE - 1] ^= 1;
-	log_put(BASE + 3 * LINE);
-	log_put(BASE - LINE);
-	ck_assert(!log_is_split(BASE + 3 * LINE) && !log_is_split(BASE - LINE));
-	ck_assert_int_eq(log_get(BASE + 3 * LINE), 0);
-	ck_assert_int_eq(log_get(BASE - LINE), 0);
-	assert_no_temporary_files();
-}
-END_TEST
-
-START_TEST(corrupt_split_chunk_is_replaced_and_not_extended)
-{
-	log_start();
-	log_put(BASE + 2 * LINE); /* an intact one is retained */
-	ck_assert(log_is_split(BASE + 2 * LINE));
-	ck_assert_int_eq(unlink(log_path(BASE + LINE, "/tail")), 0);
-	ck_assert_int_eq(log_get(BASE + LINE), TALLY_ECORRUPT);
-	ck_assert_int_eq(truncate(log_path(BASE, ""), 0), 0);
-	ck_assert_int_eq(truncate(log_path(BASE, ""), BASE), 0);
-	ck_assert_int_eq(log_get(BASE + 2 * LINE), TALLY_ECORRUPT);
-	for (size_t lines = 3; lines > 0; lines--) {
-		log_put(BASE + lines * LINE);
-		ck_assert_int_eq(log_get(BASE + lines * LINE), 0);
-	}
-	assert_no_temporary_files();
-}
-END_TEST
-
-START_TEST(interrupted_split_chunk_is_removed_at_startup)
-{
-	char tmp[256];
-
-	log_start();
-	(void)snprintf(tmp, sizeof(tmp), "%s/tmp/1", dir);
-	ck_assert_int_eq(rename(log_path(BASE + LINE, ""), tmp), 0);
-	chunks_close(c);
-	c = open_chunks(0);
-	assert_no_temporary_files();
-	ck_assert_int_eq(log_get(BASE), 0);
+	/* Storing them again is the repair. */
+	versions_start();
+	ck_assert_int_eq(version_get(2), 0);
 }
 END_TEST
 
 int main(void)
 {
-	const TTest *const tests[] = {split_chunk_outlives_its_predecessors,
-	    tails_cost_no_more_than_a_new_base, only_an_extension_is_split,
-	    corrupt_split_chunk_is_replaced_and_not_extended,
-	    interrupted_split_chunk_is_removed_at_startup,
+	const TTest *const tests[] = {
+	    random_changes_cost_at_most_twice_their_patches,
+	    a_short_or_much_changed_chunk_is_whole,
+	    a_base_has_the_use_of_its_patches,
+	    an_expired_base_is_replaced_by_the_chunks_in_use,
+	    a_patch_does_not_retain_a_whole_copy,
+	    an_unreadable_patch_keeps_its_base,
+	    each_fault_of_a_patch_or_its_base_is_detected,
 	    stored_chunk_reads_back, a_full_chunk_fits_and_no_more,
 	    corruption_is_detected_and_repaired,
 	    fast_reads_detect_corrupt_and_misplaced_files,

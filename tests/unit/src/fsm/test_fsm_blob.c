@@ -227,7 +227,7 @@ END_TEST
 
 START_TEST(unreferenced_chunks_are_limited_by_the_quota)
 {
-	enum { ALLOWED = 2 + FSM_LOOSE_BYTES_EXTRA / BLOB_CHUNK };
+	enum { ALLOWED = 3 + FSM_LOOSE_BYTES_EXTRA / BLOB_CHUNK };
 	struct cmd limits = tfsm_op(CMD_LIMITS, "");
 
 	limits.limits.max[QUOTA_BYTES] = BLOB_CHUNK + 1;
@@ -248,6 +248,175 @@ START_TEST(unreferenced_chunks_are_limited_by_the_quota)
 }
 END_TEST
 
+static void set_churn_limit(uint64_t bytes)
+{
+	struct cmd op = tfsm_op(CMD_LIMITS, "");
+
+	op.limits.mask = 1 << QUOTA_CHURN;
+	op.limits.max[QUOTA_CHURN] = bytes;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
+static uint64_t churn(void)
+{
+	uint64_t used, max;
+	struct store_txn *t;
+
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	ck_assert_int_eq(query_churn(t, tally_bytes_str("default"),
+			     f.now_ns / 1000000, GRACE_MS, &used, &max),
+	    0);
+	store_abort(t);
+	return used;
+}
+
+/* Claim a chunk as a patch, as blob/patch does. */
+static int claim_patch(uint8_t id, uint8_t base_id, uint32_t cost)
+{
+	struct cmd op = blob_op(CMD_CHUNKS, "");
+	uint8_t item[CMD_CHUNK_LEN], base[BLOB_HASH_LEN];
+
+	memset(item, id, BLOB_HASH_LEN);
+	put_le32(item + BLOB_HASH_LEN, BLOB_CHUNK);
+	memset(base, base_id, sizeof(base));
+	op.chunks =
+	    (struct cmd_chunks){.items = tally_bytes(item, sizeof(item)),
+		.grace_ms = GRACE_MS,
+		.uses_margin = true,
+		.base = tally_bytes(base, sizeof(base)),
+		.patch_cost = cost};
+	return tfsm_run(&f, &op);
+}
+
+static void set_chunk(const char *key, uint8_t id)
+{
+	memset(hashes, id, BLOB_HASH_LEN);
+	ck_assert_int_eq(set(key, BLOB_CHUNK), 0);
+}
+
+START_TEST(patches_cost_their_size_and_one_base)
+{
+	enum { COST = 64 << 10, PATCHES = 16 };
+
+	set_churn_limit(BLOB_CHUNK);
+	set_chunk("a", 1);
+	for (uint8_t id = 2; id < 2 + PATCHES; id++) {
+		ck_assert_int_eq(claim_patch(id, 1, COST), 0);
+		set_chunk("a", id);
+	}
+	ck_assert_uint_eq(
+	    churn(), BLOB_CHUNK + FSM_LOOSE_CHUNK_MIN + (PATCHES - 1) * COST);
+	ck_assert_int_eq(claim("default", 100, 1, false), TALLY_EQUOTA);
+	ck_assert_uint_eq(f.r.limited, QUOTA_CHURN);
+	ck_assert_int_eq(claim_patch(100, 1, COST), 0); /* the margin */
+	ck_assert_int_eq(claim_patch(101, 1, COST), TALLY_EQUOTA);
+	/* The current chunk, an earlier one, and their base. */
+	ck_assert_int_eq(claim_patch(1 + PATCHES, 1, COST), 0);
+	ck_assert_int_eq(claim_patch(2, 1, COST), 0);
+	ck_assert_int_eq(claim("default", 1, BLOB_CHUNK, false), 0);
+	ck_assert(f.r.has_number); /* none may be stored */
+	ck_assert_int_eq(use("default", (uint8_t)~1, 0), TALLY_ENOTFOUND);
+	tfsm_sleep_ms(&f, GRACE_MS);
+	ck_assert_uint_eq(churn(), 0);
+}
+END_TEST
+
+enum { IDS = 24 };
+
+/* The files of a node that has stored every claim and collects promptly. */
+static struct file {
+	bool is_whole;
+	uint32_t patch_bytes; /* 0 = none */
+	uint8_t base;
+} files[IDS];
+
+static bool is_indexed(uint8_t id)
+{
+	uint8_t hash[BLOB_HASH_LEN];
+	struct query_scope s;
+	struct store_txn *t;
+	int err;
+
+	memset(hash, id, sizeof(hash));
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	err = query_scope(t, TALLY_SPACE_BLOBS, tally_bytes_str("default"), &s);
+	s.now_ms = f.now_ns / 1000000;
+	err = err ? err : query_chunk(t, &s, hash, GRACE_MS);
+	store_abort(t);
+	return !err;
+}
+
+static uint64_t collect_files(void)
+{
+	bool needs_whole[IDS] = {false};
+	uint64_t bytes = 0;
+
+	for (uint8_t id = 1; id < IDS; id++)
+		if (!is_indexed(id))
+			files[id].patch_bytes = 0;
+		else
+			needs_whole[files[id].patch_bytes ? files[id].base
+							  : id] = true;
+	for (uint8_t id = 1; id < IDS; id++) {
+		files[id].is_whole &= needs_whole[id];
+		bytes +=
+		    files[id].patch_bytes + files[id].is_whole * BLOB_CHUNK;
+	}
+	return bytes;
+}
+
+START_TEST(no_series_of_claims_takes_more_than_it_is_charged)
+{
+	const struct file whole = {.is_whole = true};
+	uint64_t seed = 1;
+
+	memset(files, 0, sizeof(files));
+	ck_assert_int_eq(claim("default", 1, 1, true), TALLY_ENOTFOUND);
+	for (int step = 0; step < 4000; step++) {
+		const uint32_t n = (uint32_t)(run_rand(&seed) >> 32);
+		const uint8_t id = (uint8_t)(1 + n / 16 % (IDS - 1));
+		const uint8_t base = (uint8_t)(1 + n / 1024 % 3);
+		const uint32_t cost = 4096U << n / 4096 % 8;
+
+		if (n % 16 < 6 && id != base) {
+			ck_assert_int_eq(claim_patch(id, base, cost), 0);
+			if (!files[base].is_whole)
+				files[base] = whole;
+			files[id].patch_bytes = cost;
+			files[id].base = base;
+		} else if (n % 16 == 6) {
+			ck_assert_int_eq(
+			    claim("default", id, BLOB_CHUNK, false), 0);
+			files[id] = whole;
+		} else if (n % 16 < 10) {
+			(void)use("default", id, BLOB_CHUNK);
+		} else if (n % 16 < 13 && is_indexed(id)) {
+			set_chunk("a", id);
+			ck_assert_int_eq(run(CMD_DELETE, "a"), 0);
+		} else {
+			tfsm_sleep_ms(&f, n / 16 % (GRACE_MS / 2));
+		}
+		/* A chunk that is charged in full may be a base and a patch. */
+		ck_assert_uint_le(collect_files(), churn() + churn() / 8);
+	}
+}
+END_TEST
+
+START_TEST(a_collection_refuses_chunks_that_were_found_before_it)
+{
+	struct cmd op = blob_op(CMD_MKDIR, "a");
+
+	op.idem = tally_bytes_str("key");
+	op.chunk_epoch = 1;
+	ck_assert_int_eq(tfsm_do(&f, CMD_COLLECT, ""), 0);
+	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EAGAIN);
+	op.chunk_epoch = 2;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	ck_assert_int_eq(tfsm_do(&f, CMD_COLLECT, ""), 0);
+	ck_assert_int_eq(tfsm_run(&f, &op), 0); /* the saved result */
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {a_blob_has_its_own_size,
@@ -255,7 +424,10 @@ int main(void)
 	    invalid_chunk_list_is_refused, transaction_cannot_edit_a_chunk_list,
 	    symlink_has_no_chunk_list, quota_counts_blob_size,
 	    a_list_is_checked, a_tenant_has_only_its_own_chunks,
-	    unreferenced_chunks_are_limited_by_the_quota};
+	    unreferenced_chunks_are_limited_by_the_quota,
+	    patches_cost_their_size_and_one_base,
+	    no_series_of_claims_takes_more_than_it_is_charged,
+	    a_collection_refuses_chunks_that_were_found_before_it};
 
 	return RUN_TESTS_WITHIN("fsm_blob", on_open, on_close, tests);
 }

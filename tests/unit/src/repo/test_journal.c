@@ -372,7 +372,7 @@ START_TEST(the_archive_continues_without_a_lost_chunk)
 	fix.chunk_count = 0;
 	FAILS(
 	    fix_try_take(one, (struct snapshot_order){0}, &m), TALLY_ECORRUPT);
-	SAYS("tally blob verify");
+	SAYS("tally blob lost");
 	fix_flush(one);
 	ck_assert_uint_eq(journal_writer_view(one->writer)->holes, 1);
 	fix_assert_ranges("0-0 ");
