@@ -42,7 +42,7 @@ write_precious() {
 	wait_for on 1 set precious marker=1
 	for n in 1 2 3; do
 		serves $n precious marker=1
-		wait_for grep -qa marker=1 "$(store_file $n)"
+		wait_for has_committed $n
 	done
 }
 

@@ -100,7 +100,7 @@ test_failover_stays_in_the_cluster() {
 # Such a stream would not identify the process, and would hide a later rollback.
 test_stream_waits_until_the_node_has_caught_up() {
 	start_two_clusters
-	wait_for grep -qa first "$(store_file 2)"
+	wait_for has_committed 2
 	id=$(on 2 --json status | jq -r .node_id)
 	crash 2 3
 	launch 2

@@ -21,8 +21,8 @@ test_stores_are_replaced_by_the_only_good_one() {
 	old=$(node_id 1)
 	wait_for on 1 set account balance=1000
 	for n in 1 2 3; do
-		wait_for grep -qa balance=1000 "$work/n$n/data/state/data.mdb"
 		serves $n account balance=1000
+		wait_for has_committed $n
 	done
 	crash 1 2 3
 	flip balance= "$work/n1/data/state/data.mdb"
@@ -96,7 +96,7 @@ test_scrub_finds_unread_corruption() {
 	start_cluster
 	wait_for on 1 set account balance=1000
 	serves 2 account balance=1000
-	wait_for grep -qa balance=1000 "$(store_file 2)"
+	wait_for has_committed 2
 	crash 2
 	TALLY_STORE_SCRUB=1 launch 2
 	wait_for_three_voters
@@ -175,7 +175,7 @@ test_deleted_store_outlives_a_failed_rewrite() {
 test_single_node_does_not_restart_empty() {
 	start_node 4
 	on 4 set only copy
-	wait_for grep -qa copy "$(store_file 4)"
+	wait_for has_committed 4
 	crash 4
 	rm -r "$work/n4/data/state" "$work/n4/data/raft"
 	launch 4
@@ -210,7 +210,7 @@ test_diverged_node_is_repaired() {
 		on $n set history "of $n"
 	done
 	serves 5 history 'of 5'
-	wait_for grep -qa 'of 5' "$work/n5/data/state/data.mdb"
+	wait_for has_committed 5
 	stop_node 5
 	launch 2 --join "$(peer 1)"
 	launch 3 --join "$(peer 1)"

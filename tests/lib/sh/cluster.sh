@@ -164,6 +164,12 @@ are_identical() {
 		jq -es "length == $# and (map([.visible_index, .visible_revision, .state_hash]) | unique | length == 1)"
 }
 
+# has_committed N: a crash would leave all that the node has executed in its store.
+# Finding the bytes in that file proves less, since they precede the meta page.
+has_committed() {
+	at "$1" http /status | jq -e '.visible_revision == .revision'
+}
+
 # logged N PATTERN: wait for a line in the node's log (a basic regular expression).
 logged() {
 	wait_for grep -q -e "$2" "$work/n$1/log"
