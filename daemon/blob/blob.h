@@ -43,6 +43,11 @@ enum {
 #define BLOB_DETACHED_TEXT                                                     \
 	"this node's volume for blobs is missing; see `tally status`, or use another node"
 
+/* Likewise for TALLY_EFULL. */
+#define BLOB_FULL_TEXT                                                                     \
+	"the disk for blobs is full (min_free_bytes) on this node or on too many voters; " \
+	"`tally status` shows what takes the space, and how to free it"
+
 struct blob;
 
 struct blob_opts {

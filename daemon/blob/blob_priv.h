@@ -117,6 +117,9 @@ int blob_list_entry(
 /* Likewise for all current and staged blobs, including duplicates. */
 int blob_list_current(
     struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Write to the empty buffer the sorted hashes of the chunks that the archive
+ * has yet to store. If the journal is unreadable, it cannot store any. */
+void blob_list_unarchived(struct blob *b, struct tally_buf *out);
 /* Replace out with the sorted hashes of those chunks and of the history's. If
  * out_current is not NULL, it receives only the former. */
 int blob_list_all(struct blob *b, struct tally_buf *out,

@@ -150,6 +150,34 @@ static void assert_searchable(const struct tally_buf *hashes)
 	}
 }
 
+/* Spare the chunks that the archive still lacks, provided that this leaves
+ * space to copy them. Otherwise, the archive gets a hole. */
+static int sweep_around_archive(
+    struct blob *b, struct chunk_collection what, struct chunk_stats *out)
+{
+	struct tally_buf unarchived = tally_buf(BLOB_USED_MAX);
+	struct chunk_stats first;
+	int err;
+
+	blob_list_unarchived(b, &unarchived);
+	what.unarchived = tally_buf_bytes(&unarchived);
+	err = chunk_collect(b->chunks, &what, out);
+	tally_buf_fini(&unarchived);
+	blob_set_usage(b);
+	if (err || out->bytes_by_use[CHUNK_UNARCHIVED] <= blob_free_bytes(b))
+		return err;
+	first = *out;
+	what.unarchived = tally_bytes(NULL, 0);
+	err = chunk_collect(b->chunks, &what, out);
+	blob_set_usage(b);
+	out->chunks += first.removed;
+	out->unused += first.removed;
+	out->removed += first.removed;
+	out->bytes += first.removed_bytes;
+	out->removed_bytes += first.removed_bytes;
+	return err;
+}
+
 /* A chunk's grace period runs while only the history retains it, so that
  * a purge frees the space when it would have been free without a history. */
 static int maint_sweep(struct blob *b, const struct tally_buf *used,
@@ -175,11 +203,10 @@ static int maint_sweep(struct blob *b, const struct tally_buf *used,
 	if (!is_held)
 		err = blob_check_directory(b);
 	if (!is_held && !err)
-		err = chunk_collect(b->chunks, &what, &s);
+		err = sweep_around_archive(b, what, &s);
 	pthread_mutex_unlock(&b->collecting);
 	if (is_held || err)
 		return is_held ? TALLY_EBUSY : err;
-	blob_set_usage(b);
 	metrics_add(METRIC_BLOB_COLLECTED, s.removed);
 	*out = s;
 	return 0;

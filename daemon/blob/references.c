@@ -7,6 +7,7 @@
 #include "daemon/metrics/metrics.h"
 #include "fsm/history/history.h"
 #include "fsm/query.h"
+#include "store/journal.h"
 #include "wire/record/stage.h"
 
 void blob_sort(struct tally_buf *hashes)
@@ -114,6 +115,18 @@ int blob_list_all(
 	store_abort(t);
 	blob_sort(out);
 	return err;
+}
+
+void blob_list_unarchived(struct blob *b, struct tally_buf *out)
+{
+	struct store_txn *t;
+
+	if (store_begin_read(b->opts.store, &t))
+		return;
+	if (store_journal_chunks(t, out))
+		tally_buf_reset(out);
+	store_abort(t);
+	blob_sort(out);
 }
 
 int blob_used(

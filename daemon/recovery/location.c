@@ -22,6 +22,9 @@
 enum {
 	IMPATIENT_ATTEMPTS = 2,
 	FLUSH_MS = 5000,
+	/* What backups and the archive leave on the data disk, in multiples of
+	 * min_free_bytes. Blobs leave 4, so the archive outlasts them. */
+	DATA_DISK_FREE_FACTOR = 2,
 	/* Each site has a slot for its cached catalog: the two locations, this
 	 * node's directory if that is neither, and then the other members. */
 	SLOT_DIRECTORY = LOCATION_KINDS,
@@ -132,7 +135,8 @@ int location_open(struct host *h, enum location_kind kind, bool is_patient,
 		return location_no_archive(msg);
 	opts.store.attempts = is_patient ? 0 : IMPATIENT_ATTEMPTS;
 	if (!object_store_is_s3(path) && is_on_data_disk(h->opts.conf, path))
-		opts.store.min_free_bytes = h->opts.conf->min_free_bytes;
+		opts.store.min_free_bytes =
+		    DATA_DISK_FREE_FACTOR * h->opts.conf->min_free_bytes;
 	return repo_open(path, &opts, out, msg);
 }
 

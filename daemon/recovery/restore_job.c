@@ -310,9 +310,12 @@ static int put_chunk(struct restore_job *j, const uint8_t *hash)
 	if (!err)
 		return 0;
 	err = p->get_chunk(p, hash, j->chunk, &len, j->msg);
-	return err || j->order->is_dry_run
-		   ? err
-		   : restore_put_chunk(j->job, tally_bytes(j->chunk, len));
+	if (err || j->order->is_dry_run)
+		return err;
+	err = restore_put_chunk(j->job, tally_bytes(j->chunk, len));
+	j->run->lacks_blob_space = err == TALLY_EFULL;
+	return err == TALLY_EFULL ? tally_fail(j->msg, err, BLOB_FULL_TEXT)
+				  : err;
 }
 
 /* Store a blob's chunks. Its staged record then retains them. */

@@ -11,7 +11,6 @@
 #include "daemon/recovery/scheduler_priv.h"
 
 #include <sys/param.h>
-#include <sys/stat.h>
 
 #include "base/thread.h"
 #include "daemon/metrics/metrics.h"
@@ -22,8 +21,8 @@ enum {
 	WRITER_RETRY_MS = 1000,
 	BRANCH_WAIT_MS = 15000,
 	HOLD_LAG_MS = 2000, /* after which chunks are retained */
-	/* Free space, in multiples of min_free_bytes, below which the archive
-	 * yields to writes. Blobs are refused below 4. */
+	/* Free space, in multiples of min_free_bytes, below which collection
+	 * does not wait for the archive. Blobs are refused below 4. */
 	DISK_FREE_FACTOR = 6,
 };
 
@@ -34,19 +33,6 @@ static bool disk_is_low(const struct repo_scheduler *sched)
 
 	return sched->node.disk_full ||
 	       (sched->node.disk_free && sched->node.disk_free < low);
-}
-
-/* An archive on the data disk must leave its last space to the store. */
-static int check_shared_disk(const struct archiver *a, struct tally_errmsg *msg)
-{
-	const struct conf *conf = a->worker.scheduler->host->opts.conf;
-	struct stat data, archive;
-
-	if (a->is_disk_low && stat(a->place->path, &archive) == 0 &&
-	    stat(conf->data_dir, &data) == 0 && data.st_dev == archive.st_dev)
-		return tally_fail(msg, TALLY_EFULL,
-		    "the disk that it shares with the data is almost full");
-	return 0;
 }
 
 static int run_step(struct job *j)
@@ -69,8 +55,6 @@ static int run_step(struct job *j)
 	}
 	view = journal_writer_view(a->writer);
 	before = view->archived;
-	if (!err && (view->role == WRITER_CLOSED || a->facts.revision > before))
-		err = check_shared_disk(a, &j->msg);
 	if (err || a->must_close)
 		journal_writer_close(a->writer);
 	if (!err)
@@ -138,7 +122,6 @@ void archiver_start_if_due(struct repo_scheduler *sched)
 			      : 0};
 	a->must_close = a->retention_holes != a->place->report.holes;
 	a->retention_holes = a->place->report.holes;
-	a->is_disk_low = disk_is_low(sched);
 	a->has_more = false;
 	worker_start(&a->worker, run_step);
 }

@@ -74,7 +74,7 @@ struct archiver {
 	/* These belong to the job while it runs. */
 	struct journal_writer *writer;
 	struct writer_facts facts;
-	bool must_close, is_disk_low, has_more;
+	bool must_close, has_more;
 
 	struct writer_view view;
 	uint64_t retention_holes; /* for which the writer has been closed */

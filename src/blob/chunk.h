@@ -99,7 +99,13 @@ bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 
 /* Why a chunk is stored. A base has the lowest reason of its own and those of
  * its patches. */
-enum chunk_use { CHUNK_CURRENT, CHUNK_RETAINED, CHUNK_UNUSED, CHUNK_USES };
+enum chunk_use {
+	CHUNK_CURRENT,
+	CHUNK_RETAINED,
+	CHUNK_UNARCHIVED,
+	CHUNK_UNUSED,
+	CHUNK_USES
+};
 
 struct chunk_stats {
 	uint64_t chunks;
@@ -122,8 +128,9 @@ struct chunk_stats chunk_usage(struct chunks *c);
 void chunk_recount(struct chunks *c);
 
 struct chunk_collection {
-	struct tally_bytes current;  /* sorted hashes */
-	struct tally_bytes retained; /* likewise; their grace periods run */
+	struct tally_bytes current;    /* sorted hashes */
+	struct tally_bytes retained;   /* likewise; their grace periods run */
+	struct tally_bytes unarchived; /* likewise, but they count as unused */
 	/* A grace period has ended if it began before this monotonic time. It
 	 * begins at the first call that finds the chunk not current, and again
 	 * when the chunk is touched. */

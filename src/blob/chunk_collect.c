@@ -225,8 +225,10 @@ static enum chunk_use sweep_use(
 {
 	if (is_listed(s->what.current, hash))
 		return CHUNK_CURRENT;
-	return is_listed(s->what.retained, hash) ? CHUNK_RETAINED
-						 : CHUNK_UNUSED;
+	if (is_listed(s->what.retained, hash))
+		return CHUNK_RETAINED;
+	return is_listed(s->what.unarchived, hash) ? CHUNK_UNARCHIVED
+						   : CHUNK_UNUSED;
 }
 
 /* Get the start of a file's grace period, and return whether that has ended.
@@ -261,7 +263,7 @@ static bool sweep_file(struct chunk_sweep *s, const uint8_t *hash,
 	}
 	s->stats.chunks++;
 	s->stats.bytes += len;
-	s->stats.unused += use == CHUNK_UNUSED;
+	s->stats.unused += use >= CHUNK_UNARCHIVED;
 	s->stats.removed += is_removed;
 	if (is_removed)
 		s->stats.removed_bytes += len;
@@ -299,7 +301,7 @@ static int on_patch(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 	uint8_t base[BLOB_HASH_LEN];
 	const int err = chunk_find_base(s->c, hash, base);
 
-	if (!err && use != CHUNK_UNUSED && s->what.may_rewrite &&
+	if (!err && use <= CHUNK_RETAINED && s->what.may_rewrite &&
 	    sweep_rewrite(s, hash, base))
 		return 0;
 	if (sweep_file(

@@ -137,6 +137,9 @@ int store_journal_read(struct store_txn *t, struct journal_position *pos,
     size_t min_bytes, struct tally_buf *out) TALLY_MUST_CHECK;
 /* Get the size of the journal in bytes. */
 int store_journal_bytes(struct store_txn *t, uint64_t *out) TALLY_MUST_CHECK;
+/* Append the hashes of the chunks that the unreleased revisions introduce. */
+int store_journal_chunks(
+    struct store_txn *t, struct tally_buf *out) TALLY_MUST_CHECK;
 /* Let later commits discard the revisions before this one. Any thread. */
 void store_journal_release(struct store *s, uint64_t revision);
 

@@ -374,6 +374,51 @@ int store_journal_bytes(struct store_txn *t, uint64_t *out)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Consume the complete revisions in bytes, and list the new chunks of those
+ * after the revision "released". */
+static int take_chunks(
+    struct tally_buf *bytes, uint64_t released, struct tally_buf *out)
+{
+	struct tally_reader in = tally_reader(bytes->p, bytes->len);
+	struct journal_revision r;
+	struct journal_effect e;
+	size_t taken = 0;
+
+	while (in.left && !journal_next_revision(&in, &r)) {
+		taken = bytes->len - in.left;
+		while (r.revision > released && r.effects.left) {
+			if (journal_next_effect(&r.effects, &e))
+				return TALLY_ECORRUPT;
+			if (journal_is_about_chunk(&e) &&
+			    e.kind != JOURNAL_RENAMED)
+				tally_buf_put(out, e.key.p, e.key.len);
+		}
+	}
+	if (taken)
+		tally_buf_drop(bytes, taken);
+	return out->err;
+}
+
+int store_journal_chunks(struct store_txn *t, struct tally_buf *out)
+{
+	const uint64_t released = atomic_load(&t->store->journal.keep_from);
+	struct journal_position pos = {.revision = released + 1};
+	struct tally_buf bytes = tally_buf(2 * JOURNAL_REVISION_MAX);
+	bool has_more = true;
+	int err = 0;
+
+	while (!err && has_more) {
+		const size_t wanted = bytes.len + JOURNAL_GROUP;
+
+		err = store_journal_read(t, &pos, wanted, &bytes);
+		has_more = bytes.len >= wanted;
+		if (!err)
+			err = take_chunks(&bytes, released, out);
+	}
+	tally_buf_fini(&bytes);
+	return err;
+}
+
 void store_journal_release(struct store *s, uint64_t revision)
 {
 	atomic_store(&s->journal.keep_from, revision);

@@ -133,15 +133,15 @@ def test_a_small_change_costs_little_on_every_node(sandbox, cluster, host, workl
     ("PRAGMA cache_size=1;", "BEGIN;" + (UPDATE + INSERT) * 5 + "COMMIT;")],
     ids=["delete", "truncate", "wal", "reused wal", "persist", "spills"])
 def test_a_database_at_a_limit_is_readable(sandbox, node, limit, mode, statement):
-    """Also for the connection that was refused, unless that must change its journal. A write and
-    a sync of its rollback may first report the discarded changes."""
+    """Also for the connection that was refused. A write and a sync of its rollback may first
+    report the discarded changes."""
     path = Mount(sandbox, node, "mount").start().path / "blobs/db"
     create_database(sandbox, path, 1000)
     node.tally("limits", f"{limit}={path.stat().st_size + (400000 if limit == 'churn' else 50000)}")
     check = "SELECT count(*) FROM t; PRAGMA integrity_check;"
     refused = run("sqlite3", path, input=mode + f"\n{statement}" * 60 + f"\n{check}" * 3, status=1)
     after = run("sqlite3", path, mode + check).out.split()[-2:]
-    assert after[1] == "ok" and (mode == PERSIST or after == refused.out.split()[-2:])
+    assert after[1] == "ok" and after == refused.out.split()[-2:]
     if limit == "churn":
         used, most = churn(node)
         assert used >= most
@@ -176,15 +176,20 @@ def test_appends_resume_after_the_grace_period(sandbox):
     assert_same(get(path), data + b"x\n" * (count + 1))
 
 
-def patch(client, digest, size, offset=0, length=8):
+def patch(client, digest, size, offset=0, length=8, fill=os.urandom):
     response = client.request("POST", f"blob/patch?hash={digest}&size={size}",
-                              struct.pack("<II", offset, length) + os.urandom(length))
+                              struct.pack("<II", offset, length) + fill(length))
     return response.status == 200 and response.json["hash"]
 
 
 def upload(client, data):
     response = client.request("PUT", "blob/chunk", data)
     return response.status == 200 and response.json["hash"]
+
+
+def erasures(client, first, _):
+    large, offsets = patch(client, first, MIB, 0, 400000), iter(range(0, MIB, 8))
+    return lambda: patch(client, large, MIB, next(offsets), fill=bytes)
 
 
 def forks_of_a_large_patch(client, first, _):
@@ -229,7 +234,7 @@ def old_patches_uploaded_whole(client, first, data):
 
 @pytest.mark.parametrize("store", ["disk", "s3"])
 @pytest.mark.parametrize("prepare", [forks_of_a_large_patch, small_chunks_that_grow,
-                                     patches_uploaded_whole, old_patches_uploaded_whole])
+                                     patches_uploaded_whole, old_patches_uploaded_whole, erasures])
 def test_a_tenant_cannot_take_more_than_its_limit(sandbox, store, prepare):
     env = {**start_s3(sandbox), "TALLY_BLOBS_BACKEND": "s3",
            "TALLY_BLOBS_S3": "s3://tally/blobs"} if store == "s3" else {}
@@ -239,7 +244,7 @@ def test_a_tenant_cannot_take_more_than_its_limit(sandbox, store, prepare):
     attack = prepare(client, upload(client, data), data)
     all(attack() for _ in range(40))
     assert churn(node)[0] >= 8 * MIB
-    assert bytes_of(node) <= 10 * MIB + 2 * CHUNK
+    assert bytes_of(node) <= (12 if prepare is erasures else 10) * MIB + 2 * CHUNK
 
 
 def test_reverts_cannot_take_more_than_the_limit(sandbox):
@@ -257,6 +262,18 @@ def test_reverts_cannot_take_more_than_the_limit(sandbox):
                for revision in revisions[:-13:-1]]
     assert results[0].status == 0 and "tally limits churn=" in results[-1].err
     assert bytes_of(node) <= 8 * MIB
+
+
+def test_a_chunk_that_is_uploaded_again_beyond_the_limit_remains(sandbox):
+    """Otherwise, it would be readable only if another tenant had it."""
+    node = Node(sandbox, config={"blobs": {"grace": 2}}).start()
+    node.tally("limits", "churn=1")
+    client, data = node.remote_client(), os.urandom(1000)
+    digest = upload(client, data)
+    node.tally("tenant", "create", "other")
+    assert upload(node.remote_client("other"), b"witness")
+    wait_for(lambda: upload(client, data) == digest and node.metric("tally_blob_collected_total"))
+    commit(client, digest, len(data))
 
 
 def test_the_charge_does_not_reveal_another_tenants_base(node):

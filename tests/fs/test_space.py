@@ -3,6 +3,7 @@
 what a client can write."""
 import contextlib
 import hashlib
+import json
 import os
 import shutil
 import threading
@@ -155,15 +156,22 @@ def test_an_upload_continues_on_another_node(sandbox, cluster):
     assert cluster.leader().api.expect(200, "GET", "blob/get?key=upload", Accept=RAW).body == data
 
 
-def test_a_revert_leaves_a_node_that_cannot_store_the_old_chunks(sandbox, cluster):
+@pytest.mark.parametrize("source", ["history", "backup"])
+def test_an_undo_leaves_a_node_that_cannot_store_the_old_chunks(cluster, source):
     full, other = cluster.followers()
-    old = random_text(1000)
+    old, name = random_text(1000), f"/blobs/from-{source}"
     with filled(full):
-        for text in old, "new":
-            other.tally("set", "/blobs/reverted", text)
-        revision = other.api.get("/status")["revision"]
-        run("tally", "-s", addresses(cluster, full), "revert", revision, "--yes")
-        assert stored(other, "/blobs/reverted") == old
+        other.tally("set", name, old)
+        if source == "backup":
+            other.tally("backup", "create", "before")
+        other.tally("set", name, "new")
+        undo = ["revert", other.api.get("/status")["revision"], "--yes"]
+        if source == "backup":
+            other.tally("history", "purge", "from-backup", "--yes")
+            undo = ["restore", "before", name, "--yes"]
+        assert "disk for blobs is full" in run("tally", "-s", full.socket, *undo, status=1).err
+        run("tally", "-s", addresses(cluster, full), *undo)
+        assert stored(other, name) == old
 
 
 @pytest.mark.parametrize("failover, status", [("refuse", 503), ("serve", 507), (None, 507)])
@@ -247,6 +255,40 @@ def test_following_the_alarm_frees_every_node(sandbox):
     names = os.listdir(mount.path / "blobs/again")
     assert names and all(get(mount.path / "blobs/again" / n) == small[int(n)] for n in names)
     assert "see `tally status`" in node.tally("gc", status=1).err  # the archive needs them again
+
+
+@pytest.mark.usefixtures("cluster")  # for its mount namespace
+@pytest.mark.parametrize("deleted", ["all", "last"])
+def test_following_the_alarm_spares_the_archive_if_there_is_space(sandbox, deleted):
+    """As packaged, it is on the data disk. The last dump fits there once, but not twice."""
+    def archive():
+        return json.loads(node.tally("--json", "archive", "status", status=None).out)
+
+    def wait_until_archived():
+        revision = node.api.get("/status")["revision"]
+        wait_for(lambda: archive()["state"] == "ok" and archive()["archived_revision"] >= revision)
+
+    disk = small_disk(sandbox, sandbox.dir / "disk", 500)
+    node = Node(sandbox, env={"TALLY_ARCHIVE_ENABLED": "yes", "TALLY_BACKUP_DIR": disk / "backups",
+                              "TALLY_MIN_FREE_BYTES": "16M"})
+    node.disk, node.data, last = disk, disk / "data", os.urandom(12 * CHUNK)
+    node.start().api.expect(200, "PUT", "blob/set?key=dumps/first", os.urandom(30 * CHUNK))
+    wait_until_archived()
+    run("fallocate", "-l", shutil.disk_usage(disk).free - 70 * MIB - len(last), disk / "filler")
+    revision = node.api.expect(200, "PUT", "blob/set?key=dumps/last/a", last).json["revision"]
+    wait_for(lambda: archive().get("error"), "a failing archive")
+    node.tally("set", "key", "is still written")
+    path = "dumps" if deleted == "all" else "dumps/last"
+    node.tally("delete", "-r", f"/blobs/{path}", "--yes")
+    node.tally("history", "purge", path, "--yes")
+    node.tally("gc")
+    wait_for(lambda: not advice(node))
+    if deleted == "last":  # a full disk takes precedence
+        wait_for(lambda: node.metric("tally_archive_gaps_total"))
+        return
+    wait_until_archived()
+    run("tally", "restore", "--from", disk / "backups", revision, "-D", sandbox.dir / "restored")
+    assert node.metric("tally_archive_gaps_total") == 0
 
 
 def test_a_collection_needs_no_alarm(sandbox, cluster):

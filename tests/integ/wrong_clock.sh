@@ -8,8 +8,6 @@ set -eu
 use_socket # membership and replication
 require_no_sanitizers
 
-has_committed() { on "$1" --json status | jq -e '.visible_index == .applied_index'; }
-
 # restart_with_offset SECONDS
 restart_with_offset() {
 	on 1 set --ttl 3600 "before$1" v

@@ -268,6 +268,7 @@ tests_unit_daemon_transport_test_transport_stream_SOURCES = tests/unit/daemon/tr
 tests_unit_daemon_blob_test_copies_LDFLAGS = $(AM_LDFLAGS) \
 	-Wl,--wrap=bucket_io_put,--wrap=bucket_io_get,--wrap=bucket_io_delete,--wrap=bucket_io_list \
 	-Wl,--wrap=blob_used,--wrap=blob_list_all,--wrap=blob_catch_up,--wrap=blob_epoch \
+	-Wl,--wrap=blob_list_unarchived \
 	-Wl,--wrap=store_cluster_id,--wrap=cluster_members,--wrap=transport_call
 tests_unit_daemon_repair_test_repair_LDFLAGS = $(AM_LDFLAGS) \
 	-Wl,--wrap=apply_new,--wrap=apply_visible,--wrap=snapshot_start,--wrap=snapshot_fetch \

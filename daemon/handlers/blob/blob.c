@@ -35,6 +35,9 @@ static const char *failure_text(struct host *h, int err)
 		       "every chunk but the last must have 4 MiB";
 	case TALLY_ECORRUPT:
 		return "a chunk of this blob is corrupt or missing, and no node has a valid copy";
+	case TALLY_EQUOTA:
+		return "the tenant has reached its limit for replaced, deleted and unfinished blobs; "
+		       "wait for blobs.grace, or raise the limit with `tally limits churn=NUMBER`";
 	case TALLY_EAGAIN:
 		if (blob_outage(h->parts.blob) == BLOB_BUCKET_FAILING)
 			return BLOB_OUTAGE_TEXT;
@@ -92,9 +95,7 @@ static void on_done(struct job *j)
 	t->request->chunk_epoch = t->epoch;
 	if (err == TALLY_EFULL)
 		err = request_fail(t->request,
-		    request_blob_full_error(t->request),
-		    "the disk for blobs is full (min_free_bytes) on this node or on too many voters; "
-		    "`tally status` shows what takes the space, and how to free it");
+		    request_blob_full_error(t->request), BLOB_FULL_TEXT);
 	else if (err == TALLY_EAGAIN && t->is_local)
 		err = revocation_fail_unconfirmed(t->request);
 	else if (err == TALLY_ECORRUPT && t->names_chunks)
@@ -216,12 +217,6 @@ static int fail_claim(
 	return propose_fail_quota(r, result);
 }
 
-static int run_nothing(struct blob *b, struct transfer *t)
-{
-	(void)b, (void)t;
-	return 0;
-}
-
 static void on_claimed(struct proposal *p)
 {
 	struct transfer *t = list_of(p, struct transfer, claim);
@@ -231,8 +226,7 @@ static void on_claimed(struct proposal *p)
 		err = propose_fail(t->request, p);
 	else if (err)
 		err = fail_claim(t->request, err, &p->result);
-	else if (p->result.has_number) /* see struct cmd_chunks */
-		t->run = run_nothing;
+	t->is_at_limit = !err && p->result.has_number;
 	host_proposal_fini(p);
 	t->is_busy = false;
 	/* Even if the client has left: a chunk that is claimed but not stored

@@ -40,7 +40,7 @@ struct upload {
 	bool is_received;
 	/* Of QUOTA_CHURN, for overwrites such as the rollback of a database.
 	 * At the limit, mounts refuse other writes by themselves. */
-	bool uses_margin;
+	enum cmd_margin margin;
 };
 
 static struct upload *upload_of(struct transfer *t)
@@ -174,11 +174,23 @@ static int finish_chunk(struct upload *u)
 
 static int advance(struct upload *u);
 
+/* The files of a chunk must last as long as its renewed record. */
+static int retain_chunk(struct blob *b, const struct upload *u)
+{
+	const int err = blob_ensure_quorum(
+	    b, &(struct blob_list){
+		   .size = u->chunk.len, .n = 1, .hashes = u->hash});
+
+	return err == TALLY_ECORRUPT ? TALLY_EQUOTA : err;
+}
+
 /* Runs on a worker. */
 static int run_store(struct blob *b, struct transfer *t)
 {
 	struct upload *u = upload_of(t);
 
+	if (t->is_at_limit)
+		return retain_chunk(b, u);
 	if (u->edit.base)
 		return blob_put_edited(b, u->hash, tally_buf_bytes(&u->chunk),
 		    tally_buf_bytes(&u->patch_file));
@@ -210,8 +222,7 @@ static int run_hash(struct blob *b, struct transfer *t)
 static int on_hashed(struct transfer *t)
 {
 	const struct upload *u = upload_of(t);
-	struct cmd_chunks chunks = {
-	    .blob_size = u->size, .uses_margin = u->uses_margin};
+	struct cmd_chunks chunks = {.blob_size = u->size, .margin = u->margin};
 	struct tally_buf items = tally_buf(CMD_ENTRY_MAX);
 	int err;
 
@@ -382,7 +393,7 @@ int handle_blob_chunk_set(
 	struct upload *u;
 	int err = upload_begin(r, 0, &u);
 
-	u->uses_margin = a->use_margin;
+	u->margin = a->use_margin ? CMD_MARGIN_OVERWRITE : CMD_MARGIN_NONE;
 	u->finish = finish_chunk;
 	receive(r, BLOB_CHUNK);
 	return err;
@@ -435,7 +446,8 @@ int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
 		return err;
 	u->patch_base = patch_base;
 	u->edit = edit;
-	u->uses_margin = true;
+	u->margin = chunk_patch_is_zero(edit.extents) ? CMD_MARGIN_ERASE
+						      : CMD_MARGIN_OVERWRITE;
 	u->size = edit.len;
 	u->is_received = true;
 	u->finish = finish_chunk;

@@ -26,6 +26,9 @@ static void on_staged(
 	c->undo.revision = revision;
 	if (err == TALLY_ENOTSUP && *c->why.text)
 		err = TALLY_ERANGE;
+	/* Another node has neither an upload nor this machine's files. */
+	if (o->lacks_blob_space && !o->upload && !o->location)
+		err = request_blob_full_error(r);
 	if (err && *c->why.text)
 		(void)request_fail(r, err, "%s; %s", c->why.text, reason);
 	else if (err)

@@ -756,6 +756,13 @@ static int prepare(struct run *r)
 
 /* --- the command */
 
+static const char *chunk_failure_text(int err)
+{
+	if (err == TALLY_ECORRUPT)
+		return "a chunk of that version is lost; narrow the scope, or restore it from a backup";
+	return err == TALLY_EFULL ? BLOB_FULL_TEXT : tally_err_text(err);
+}
+
 /* A majority must store the chunks of a blob before it becomes current. A dry
  * run only checks that they exist. */
 static int ensure_chunks(struct run *r)
@@ -781,9 +788,7 @@ static int ensure_chunks(struct run *r)
 			(void)tally_fail(r->msg, err,
 			    "cannot bring back the blob \"%.*s\": %s",
 			    (int)MIN(path.len, 200), (const char *)path.p,
-			    err == TALLY_ECORRUPT
-				? "a chunk of that version is lost; narrow the scope, or restore it from a backup"
-				: tally_err_text(err));
+			    chunk_failure_text(err));
 	}
 	r->undo->lacks_blob_space = err == TALLY_EFULL;
 	/* The backup has its own copy. */
@@ -798,7 +803,7 @@ static int claim_rebuilt(struct run *r)
 	struct tally_reader in = tally_reader(r->rebuilt.p, r->rebuilt.len);
 	struct cmd cmd = {.type = CMD_CHUNKS,
 	    .space = TALLY_SPACE_BLOBS,
-	    .chunks.uses_margin = true,
+	    .chunks.margin = CMD_MARGIN_OVERWRITE,
 	    .chunks.grace_ms =
 		ttl_to_ms(r->undo->host->opts.conf->blobs.grace_s)};
 	struct cmd_result result;

@@ -326,7 +326,8 @@ static int chunks_check(
 		if (err || len == CMD_CHUNK_GRANT)
 			continue;
 		if (!op->must_be_indexed) {
-			has_new |= !has.len;
+			has_new |=
+			    !is_current(&has, chunk_now_ms(c), op->grace_ms);
 			err = len && len <= BLOB_CHUNK ? 0 : TALLY_EINVAL;
 		} else if (has.is_shared ||
 			   !is_current(&has, chunk_now_ms(c), op->grace_ms)) {
@@ -336,7 +337,7 @@ static int chunks_check(
 		}
 	}
 	if (err || op->must_be_indexed || !limit || loose < limit ||
-	    (op->uses_margin && loose - limit < limit / 4))
+	    loose - limit < limit / 4 * op->margin)
 		return err;
 	r->has_number = !has_new;
 	return has_new ? refuse(r, QUOTA_CHURN, loose, limit) : 0;
@@ -387,6 +388,7 @@ int fsm_op_chunks(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (c->space != TALLY_SPACE_BLOBS ||
 	    op->chunks.items.len % CMD_CHUNK_LEN || !op->chunks.grace_ms ||
 	    op->chunks.grace_ms > INT64_MAX ||
+	    op->chunks.margin > CMD_MARGIN_ERASE ||
 	    (op->chunks.base.len && op->chunks.base.len != BLOB_HASH_LEN))
 		return TALLY_EINVAL;
 	if (quota && op->chunks.blob_size > quota) {

@@ -108,6 +108,22 @@ bool chunk_patch_is_valid(struct tally_bytes extents, size_t len)
 	return walk(extents, NULL, len) == 0;
 }
 
+bool chunk_patch_is_zero(struct tally_bytes extents)
+{
+	struct tally_reader r = tally_reader(extents.p, extents.len);
+
+	while (r.left) {
+		struct tally_bytes data;
+
+		(void)rd_le32(&r);
+		data = rd_bytes(&r, rd_le32(&r));
+		for (size_t i = 0; i < data.len; i++)
+			if (data.p[i])
+				return false;
+	}
+	return true;
+}
+
 bool chunk_edit_is_valid(const struct chunk_edit *e)
 {
 	return e->len && e->len <= BLOB_CHUNK &&

@@ -40,6 +40,8 @@ int chunk_patch_apply(
     struct tally_bytes extents, uint8_t *chunk) TALLY_MUST_CHECK;
 /* Report whether the extents are well formed, and end within len bytes. */
 bool chunk_patch_is_valid(struct tally_bytes extents, size_t len);
+/* Report whether valid extents, if there are any, contain only zeros. */
+bool chunk_patch_is_zero(struct tally_bytes extents);
 /* Return the lowest offset of valid extents,
  * or BLOB_CHUNK if there are none. */
 size_t chunk_patch_start(struct tally_bytes extents);

@@ -105,7 +105,7 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	[CMD_PUBLISH] = {F(publish.max_events), F(publish.max_bytes)},
 	[CMD_CHUNKS] = {F(chunks.items), F(chunks.grace_ms),
 	    F(chunks.blob_size), F(chunks.must_be_indexed),
-	    F(chunks.uses_margin), F8(chunks.base),
+	    F(chunks.margin), F8(chunks.base),
 	    F(chunks.patch_cost)},
 	[CMD_EXPIRE] = {F(expire.max_entries), F(expire.cache_bytes)},
 	[CMD_SESSION_OPEN] = {F(session.uid), F(session.lease_ms),

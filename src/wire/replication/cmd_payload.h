@@ -105,6 +105,10 @@ struct cmd_publish {
  * right to one. It is free of charge, and need not be indexed already. */
 #define CMD_CHUNK_GRANT UINT32_MAX
 
+/* By how many quarters a claim may exceed QUOTA_CHURN. A database needs
+ * overwrites for its rollback, and then cuts its journal or writes zeros. */
+enum cmd_margin { CMD_MARGIN_NONE, CMD_MARGIN_OVERWRITE, CMD_MARGIN_ERASE };
+
 /* Add chunks to the tenant's index, or restart their grace periods. At
  * QUOTA_CHURN, a new one is refused. If there is none, the result has a number,
  * and the chunks must not be stored again. */
@@ -113,7 +117,7 @@ struct cmd_chunks {
 	uint64_t grace_ms;
 	uint64_t blob_size;   /* so far; refused if it exceeds the quota */
 	bool must_be_indexed; /* TALLY_ENOTFOUND for a chunk that is new */
-	bool uses_margin;     /* may exceed QUOTA_CHURN by a quarter */
+	uint32_t margin;      /* enum cmd_margin */
 	/* If the first item is stored as a patch: the hash of its base, and the
 	 * bytes that it takes. */
 	struct tally_bytes base;

@@ -167,7 +167,7 @@ are_identical() {
 # has_committed N: a crash would leave all that the node has executed in its store.
 # Finding the bytes in that file proves less, since they precede the meta page.
 has_committed() {
-	at "$1" http /status | jq -e '.visible_revision == .revision'
+	at "$1" http /status | jq -e '.visible_index == .applied_index'
 }
 
 # logged N PATTERN: wait for a line in the node's log (a basic regular expression).

@@ -40,6 +40,7 @@ WRAP(bucket_io_delete);
 WRAP(bucket_io_list);
 WRAP(blob_used);
 WRAP(blob_list_all);
+WRAP(blob_list_unarchived);
 WRAP(blob_catch_up);
 WRAP(blob_epoch);
 WRAP(store_cluster_id);
@@ -101,6 +102,12 @@ int __wrap_blob_list_all(
     struct blob *b, struct tally_buf *out, struct tally_buf *out_current)
 {
 	return __wrap_blob_used(b, out, out_current);
+}
+
+void __wrap_blob_list_unarchived(struct blob *b, struct tally_buf *out)
+{
+	(void)b;
+	(void)out;
 }
 
 int __wrap_blob_catch_up(struct blob *b)

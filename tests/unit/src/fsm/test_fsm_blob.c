@@ -282,7 +282,7 @@ static int claim_patch(uint8_t id, uint8_t base_id, uint32_t cost)
 	op.chunks =
 	    (struct cmd_chunks){.items = tally_bytes(item, sizeof(item)),
 		.grace_ms = GRACE_MS,
-		.uses_margin = true,
+		.margin = CMD_MARGIN_OVERWRITE,
 		.base = tally_bytes(base, sizeof(base)),
 		.patch_cost = cost};
 	return tfsm_run(&f, &op);

@@ -295,6 +295,43 @@ START_TEST(the_journal_drops_what_is_released_or_exceeds_its_limit)
 }
 END_TEST
 
+/* Like commit_revision, and add a blob whose only chunk has this hash. */
+static uint64_t commit_blob(const char *hash, size_t len)
+{
+	struct tally_buf list = tally_buf(SIZE_MAX),
+			 record = tally_buf(SIZE_MAX);
+	uint8_t key[ENTRY_KEY_MAX];
+
+	blob_list_encode(
+	    &(struct blob_list){1, 1, (const uint8_t *)hash}, &list);
+	entry_encode(&(struct entry){.kind = TALLY_KIND_FILE,
+			 .is_blob = true,
+			 .blob_size = 1,
+			 .value = tally_buf_bytes(&list)},
+	    &record);
+	RUN_MUST(!store_put(t, STORE_ENTRY,
+	    entry_key(key, TALLY_SPACE_BLOBS, 1, tally_bytes(hash, 4)),
+	    tally_buf_bytes(&record), tally_bytes(NULL, 0)));
+	tally_buf_fini(&record);
+	tally_buf_fini(&list);
+	return commit_revision(len, false);
+}
+
+START_TEST(the_chunks_of_unreleased_revisions_are_listed)
+{
+	static const char hashes[3][BLOB_HASH_LEN] = {"old", "large", "small"};
+	struct tally_buf listed = tally_buf(SIZE_MAX);
+
+	store_journal_release(f.store, commit_blob(hashes[0], 1));
+	(void)commit_blob(hashes[1], 600 << 10);
+	(void)commit_blob(hashes[2], 1);
+	ck_assert_int_eq(store_journal_chunks(t, &listed), 0);
+	ck_assert_uint_eq(listed.len, 2 * BLOB_HASH_LEN);
+	ck_assert_mem_eq(listed.p, hashes + 1, listed.len);
+	tally_buf_fini(&listed);
+}
+END_TEST
+
 START_TEST(a_large_restore_does_not_displace_the_revisions_before_it)
 {
 	const uint64_t restore = commit_revision(5 << 20, true);
@@ -344,6 +381,7 @@ int main(void)
 	    a_patch_applies_only_to_its_own_record, readers_are_counted,
 	    a_replaced_file_is_noticed,
 	    the_journal_drops_what_is_released_or_exceeds_its_limit,
+	    the_chunks_of_unreleased_revisions_are_listed,
 	    a_large_restore_does_not_displace_the_revisions_before_it,
 	    one_wrong_bit_of_the_journal_is_corruption};
 
