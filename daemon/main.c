@@ -497,6 +497,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    /* Refuse blobs before other writes: deleted chunks are freed
 	     * late. */
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
+	    .archive = conf_archive_location(&d->conf),
 	    .grace_s = d->conf.blobs.grace_s,
 	    .scrub_s = d->conf.blobs.scrub_s,
 	    .is_scrub_limited =

@@ -177,6 +177,8 @@ static void count_refusal(int err)
 
 void reply_error(struct request *r, int err)
 {
+	if (err == TALLY_EFULL && request_should_leave_full_node(r))
+		err = TALLY_EAGAIN;
 	if (err == TALLY_EACCES && !*r->msg.text && request_checks_modes(r))
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32

@@ -215,17 +215,21 @@ int request_check_following(struct request *r)
 		   : err;
 }
 
-int request_blob_full_error(struct request *r)
+bool request_should_leave_full_node(struct request *r)
 {
-	const bool may_refuse =
-	    tally_bytes_eq(http_req_header(r->http, "x-tally-failover"),
-		tally_bytes_str("refuse"));
+	struct host *h = r->host;
 
+	if (!h->parts.cluster ||
+	    !tally_bytes_eq(http_req_header(r->http, "x-tally-failover"),
+		tally_bytes_str("refuse")))
+		return false;
+	if (blob_free_bytes(h->parts.blob) &&
+	    node_view(h->parts.node).disk_free >=
+		2 * h->opts.conf->min_free_bytes)
+		return false;
 	/* Unless a majority has space, the other nodes would fail too. */
-	return may_refuse && r->host->parts.cluster &&
-		       host_majority_free_bytes(r->host, TALLY_SPACE_BLOBS)
-		   ? TALLY_EAGAIN
-		   : TALLY_EFULL;
+	return host_majority_free_bytes(h, TALLY_SPACE_BLOBS) &&
+	       host_majority_free_bytes(h, TALLY_SPACE_KEYS);
 }
 
 int request_open_view(struct request *r, uint64_t min_index)

@@ -213,10 +213,9 @@ int request_check_target(
 /* Like host_check_following, but the error is always TALLY_EAGAIN for a
  * client that has other addresses. */
 int request_check_following(struct request *r) TALLY_MUST_CHECK;
-/* Return the error for a request whose chunks could not be stored for lack of
- * space: TALLY_EAGAIN if the client should try another node, and otherwise
- * TALLY_EFULL. */
-int request_blob_full_error(struct request *r);
+/* Report whether a disk of this node is full, and the client should try another
+ * node. reply_error then turns TALLY_EFULL into TALLY_EAGAIN. */
+bool request_should_leave_full_node(struct request *r);
 /* Set r->view.txn and r->view.scope from the shared snapshot. Fails like
  * revocation_check if the client's key or tenant is not valid in that state. */
 int request_open_view(struct request *r, uint64_t min_index) TALLY_MUST_CHECK;

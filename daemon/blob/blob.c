@@ -84,6 +84,11 @@ uint64_t blob_free_bytes(struct blob *b)
 	return b ? b->free_bytes : 0;
 }
 
+struct chunk_stats blob_usage(struct blob *b)
+{
+	return chunk_usage(b->chunks);
+}
+
 void blob_set_usage(struct blob *b)
 {
 	const struct chunk_stats s = chunk_usage(b->chunks);
@@ -131,8 +136,10 @@ int blob_put_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	tally_assert(!b->offload);
 	/* Even if the chunk is small or exists. Otherwise, the first line of a
 	 * file would replace that file, although the rest cannot be stored. */
-	if (!chunk_has_space(b->chunks, BLOB_CHUNK))
+	if (!chunk_has_space(b->chunks, BLOB_CHUNK)) {
+		measure_disk(b);
 		return TALLY_EFULL;
+	}
 	err = patch.len ? chunk_put_patch(b->chunks, hash, data, patch)
 			: chunk_put(b->chunks, hash, data);
 	if (!err)

@@ -63,6 +63,7 @@ struct blob_opts {
 	uint64_t cache_bytes;     /* for chunks from the bucket */
 	const char *scrub_cursor; /* file; must outlive the service */
 	uint64_t min_free_bytes;
+	const char *archive;   /* its location, or "" */
 	unsigned grace_s;      /* retention of unreferenced chunks */
 	unsigned scrub_s;      /* duration of a scrub pass; 0 = never */
 	bool is_scrub_limited; /* in a bucket, take longer to save traffic */
@@ -126,7 +127,8 @@ int blob_put_deferred(struct blob *b, struct tally_bytes data,
  * out_patch; see chunk_make_patch for patch_base. Stores nothing. Fails like
  * blob_get for the edited chunk. */
 int blob_edit(struct blob *b, const struct chunk_edit *e,
-    const uint8_t *patch_base, uint8_t *buf, uint8_t out_hash[BLOB_HASH_LEN],
+    const struct chunk_base *patch_base, uint8_t *buf,
+    uint8_t out_hash[BLOB_HASH_LEN],
     struct tally_buf *out_patch) TALLY_MUST_CHECK;
 /* Like blob_put for the results of blob_edit. Every member stores it in the
  * same form, so it takes the same space on each. */
@@ -210,6 +212,8 @@ int blob_scrub_all(struct blob *b,
  * one, every node collects by itself. The second collection removes what the
  * first found unused, unless it has been used since. */
 int blob_collect(struct blob *b, struct chunk_stats *out) TALLY_MUST_CHECK;
+/* See chunk_usage. Any thread. */
+struct chunk_stats blob_usage(struct blob *b);
 /* Return the grace period that clients can count on now, in seconds. Between
  * those two collections, it is BLOB_NOTICE_MS. Any thread. */
 unsigned blob_grace_s(struct blob *b);

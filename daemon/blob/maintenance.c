@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 
 #include "base/clock.h"
 #include "base/file.h"
@@ -351,9 +352,18 @@ static int count_space(struct blob *b, struct chunk_stats *out)
 	return err;
 }
 
+static bool shares_disk_with_archive(const struct blob *b)
+{
+	struct stat archive, blobs;
+
+	return stat(b->opts.archive, &archive) == 0 &&
+	       stat(b->opts.directory.path, &blobs) == 0 &&
+	       archive.st_dev == blobs.st_dev;
+}
+
 /* Name the least destructive step that makes a difference. */
-static const char *advise(
-    const struct chunk_stats *s, uint64_t other_bytes, uint64_t missing_bytes)
+static const char *advise(const struct blob *b, const struct chunk_stats *s,
+    uint64_t other_bytes, uint64_t missing_bytes)
 {
 	const uint64_t enough =
 	    MAX(missing_bytes, s->bytes / MAINT_WORTH_FREEING);
@@ -363,6 +373,9 @@ static const char *advise(
 		return "run `tally gc`";
 	if (bytes[CHUNK_UNUSED] + bytes[CHUNK_RETAINED] >= enough)
 		return "lower `tally history limits` or run `tally -t TENANT history purge PATH`, then `tally gc`";
+	/* The archive has a copy of each blob, and also the deleted ones. */
+	if (other_bytes > 2 * s->bytes && shares_disk_with_archive(b))
+		return "remove other files or old backups, or shorten the archive: `tally config archive.max_bytes SIZE`";
 	if (s->bytes <= missing_bytes)
 		return "remove other files, such as old backups";
 	return other_bytes > s->bytes
@@ -385,7 +398,7 @@ static void raise_full_alarm(const struct blob *b, const struct chunk_stats *s)
 	    units_bytes((double)s->bytes_by_use[CHUNK_RETAINED]).text,
 	    units_bytes((double)s->bytes_by_use[CHUNK_UNUSED]).text,
 	    units_bytes((double)other).text,
-	    advise(s, other, need - MIN(need, disk.free_bytes)));
+	    advise(b, s, other, need - MIN(need, disk.free_bytes)));
 }
 
 /* The alarm disk_full does not cover this: uploads are refused well before

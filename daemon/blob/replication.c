@@ -356,8 +356,8 @@ int blob_put_deferred(
 }
 
 int blob_edit(struct blob *b, const struct chunk_edit *e,
-    const uint8_t *patch_base, uint8_t *buf, uint8_t out_hash[BLOB_HASH_LEN],
-    struct tally_buf *out_patch)
+    const struct chunk_base *patch_base, uint8_t *buf,
+    uint8_t out_hash[BLOB_HASH_LEN], struct tally_buf *out_patch)
 {
 	uint32_t base_len;
 	int err = blob_get(b, e->base, buf, &base_len);
@@ -683,6 +683,8 @@ static int ensure_quorum(
 	err = blob_check_directory(b);
 	if (!err)
 		err = quorum_fetch_local(b, l, may_rebuild, buf);
+	if (err) /* the tenant's index has renewed them all */
+		blob_touch(b, l);
 	peer_voters(b, &v);
 	if (!err && v.need) {
 		g = group_new(b);

@@ -155,7 +155,6 @@ static void on_order_done(struct job *j)
 	struct restores *s = restores_of(j);
 
 	s->is_busy = false;
-	s->order->lacks_blob_space = s->run.lacks_blob_space;
 	s->order->on_done(s->order, j->err, s->run.revision, j->msg.text);
 }
 

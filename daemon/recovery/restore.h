@@ -38,7 +38,6 @@ struct restore_order {
 	struct tally_bytes idem;         /* idempotency key; may be empty */
 	struct tally_buf *out;           /* receives the JSON result */
 	struct tally_errmsg *incomplete; /* see undo_explain_incomplete */
-	bool lacks_blob_space; /* set for on_done: the cause of TALLY_EFULL */
 	/* revision is that of the restore, or 0 if nothing has changed. */
 	void (*on_done)(struct restore_order *o, int err, uint64_t revision,
 	    const char *reason);

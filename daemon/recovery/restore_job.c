@@ -313,7 +313,6 @@ static int put_chunk(struct restore_job *j, const uint8_t *hash)
 	if (err || j->order->is_dry_run)
 		return err;
 	err = restore_put_chunk(j->job, tally_bytes(j->chunk, len));
-	j->run->lacks_blob_space = err == TALLY_EFULL;
 	return err == TALLY_EFULL ? tally_fail(j->msg, err, BLOB_FULL_TEXT)
 				  : err;
 }

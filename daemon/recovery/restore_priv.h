@@ -53,7 +53,6 @@ struct restore_run {
 		RESTORE_COMMITTING
 	} step;
 	uint64_t revision; /* of the commit; 0 if nothing has changed */
-	bool lacks_blob_space;
 };
 
 /* Perform the restore. */

@@ -163,6 +163,15 @@ void handle_release(struct fs *fs, struct caller *c, struct handle *h)
 	free_record(record, is_private);
 }
 
+static const char *loss_text(int err)
+{
+	if (err == TALLY_EQUOTA)
+		return "the tenant has reached a limit; see `tally limits`";
+	return err == TALLY_EFULL
+		   ? "a disk or the store is full; see `tally status`"
+		   : tally_err_text(err);
+}
+
 int handle_check(struct caller *c, struct handle *h, bool clear)
 {
 	int err;
@@ -179,7 +188,7 @@ int handle_check(struct caller *c, struct handle *h, bool clear)
 	inode_unlock(h->inode);
 	return err ? tally_fail(&c->msg, err,
 			 "earlier writes to this file could not be stored: %s",
-			 tally_err_text(err))
+			 loss_text(err))
 		   : 0;
 }
 

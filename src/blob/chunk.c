@@ -401,43 +401,61 @@ int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 	return err;
 }
 
+int chunk_make_whole(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
+	uint32_t len;
+	int err = buf ? chunk_get_fast(c, hash, buf, &len) : TALLY_ENOMEM;
+
+	if (!err)
+		err = chunk_put(c, hash, tally_bytes(buf, len));
+	free(buf);
+	return err == TALLY_ECORRUPT ? TALLY_ENOTFOUND : err;
+}
+
 int chunk_put_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data, struct tally_bytes patch)
 {
 	const uint8_t *base = patch.p;
+	int err;
 
 	/* An intact one may stay, but the patch must not extend its life. */
 	if (chunk_is_whole(c, hash) && !chunk_equals(c, hash, data))
 		return chunk_put(c, hash, data);
 	chunk_renew(c, hash, CHUNK_IS_PATCH);
 	chunk_renew(c, base, CHUNK_IS_WHOLE);
-	return chunk_is_whole(c, base)
-		   ? chunk_store(c, hash, CHUNK_IS_PATCH, patch, true)
-		   : TALLY_ENOTFOUND;
+	err = chunk_is_whole(c, base) ? 0 : chunk_make_whole(c, base);
+	return err ? err : chunk_store(c, hash, CHUNK_IS_PATCH, patch, true);
+}
+
+/* Get the base that a chunk is stored with, or else the chunk itself. */
+static struct chunk_base chunk_stored_base(
+    const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	struct chunk_files f = {.fd = -1, .file = tally_buf(PATCH_FILE_MAX)};
+	struct chunk_base base = {.spent = 0};
+
+	memcpy(base.hash, hash, BLOB_HASH_LEN);
+	if (chunk_open_patch(c, hash, &f) == 0) {
+		memcpy(base.hash, f.patch.edit.base, BLOB_HASH_LEN);
+		base.spent = f.patch.spent;
+		chunk_files_close(&f);
+	}
+	return base;
 }
 
 void chunk_make_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data, const uint8_t like[BLOB_HASH_LEN],
-    const uint8_t *base, struct tally_buf *out)
+    const struct chunk_base *given, struct tally_buf *out)
 {
-	struct chunk_files f = {.fd = -1, .file = tally_buf(PATCH_FILE_MAX)};
+	const struct chunk_base base =
+	    given ? *given : chunk_stored_base(c, like);
 	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
 	uint32_t len;
 
-	if (chunk_open_patch(c, like, &f) ||
-	    (base && memcmp(base, f.patch.edit.base, BLOB_HASH_LEN) != 0)) {
-		patch_file_fini(&f.patch);
-		f.patch = (struct patch_file){
-		    .edit.base = base && chunk_is_whole(c, base) ? base : like};
-		f.file.len = 0;
-	}
-	base = f.patch.edit.base;
-	if (!memcmp(hash, like, BLOB_HASH_LEN))
-		tally_buf_put(out, f.file.p, f.file.len);
-	else if (buf && memcmp(hash, base, BLOB_HASH_LEN) != 0 &&
-		 chunk_is_whole(c, base) && !chunk_get_fast(c, base, buf, &len))
-		(void)patch_file_make(hash, data, &f.patch, buf, len, out);
-	chunk_files_close(&f);
+	if (buf && memcmp(hash, base.hash, BLOB_HASH_LEN) != 0 &&
+	    !chunk_get_fast(c, base.hash, buf, &len))
+		(void)patch_file_make(hash, data, &base, buf, len, out);
 	free(buf);
 }
 

@@ -39,17 +39,17 @@ bool chunk_has_space(const struct chunks *c, size_t len);
  * patch or a corrupt file. Fails with TALLY_EFULL or TALLY_EIO. */
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
-/* Like chunk_put, but store the valid patch file that yields data. Fails with
- * TALLY_ENOTFOUND unless its base is stored whole. */
+/* Like chunk_put, but store the valid patch file that yields data, and its
+ * base whole. Fails with TALLY_ENOTFOUND if that is missing. */
 int chunk_put_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data, struct tally_bytes patch) TALLY_MUST_CHECK;
 /* Write a patch file for data, which resembles the stored chunk "like", to the
- * empty buffer out. That stays empty if data should be stored whole. Its base
- * is "like" or the given one, since the size of a patch reveals the content of
- * its base. With NULL, it may be any that "like" is stored with. */
+ * empty buffer out. That stays empty if data should be stored whole. Unless a
+ * base is given, it depends on how "like" is stored, so the size of the patch
+ * may reveal what other tenants have. */
 void chunk_make_patch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data, const uint8_t like[BLOB_HASH_LEN],
-    const uint8_t *base, struct tally_buf *out);
+    const struct chunk_base *given, struct tally_buf *out);
 /* Like chunk_put, but a power failure may lose or corrupt the file. */
 int chunk_put_unsynced(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
@@ -123,7 +123,8 @@ int chunk_walk(struct chunks *c, chunk_fn fn, void *arg) TALLY_MUST_CHECK;
 /* Write the sorted hashes of the bases of all patches to the empty buffer. */
 int chunk_list_bases(struct chunks *c, struct tally_buf *out) TALLY_MUST_CHECK;
 /* Return the number and size of the chunks, as of the last chunk_recount or
- * chunk_collect and the changes made through c since. Does not block. */
+ * chunk_collect and the changes made through c since, and the totals of what
+ * chunk_collect has removed. Does not block. */
 struct chunk_stats chunk_usage(struct chunks *c);
 void chunk_recount(struct chunks *c);
 

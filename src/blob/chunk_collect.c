@@ -145,7 +145,9 @@ struct chunk_stats chunk_usage(struct chunks *c)
 	const int64_t count = c->count, bytes = c->bytes;
 
 	return (struct chunk_stats){.chunks = count > 0 ? (uint64_t)count : 0,
-	    .bytes = bytes > 0 ? (uint64_t)bytes : 0};
+	    .bytes = bytes > 0 ? (uint64_t)bytes : 0,
+	    .removed = c->removed,
+	    .removed_bytes = c->removed_bytes};
 }
 
 static void chunk_set_usage(struct chunks *c, const struct chunk_stats *s)
@@ -278,20 +280,13 @@ static bool sweep_rewrite(
     struct chunk_sweep *s, const uint8_t *hash, const uint8_t *base)
 {
 	tally_msec since_ms;
-	bool is_due, is_whole;
-	uint32_t len;
-	uint8_t *buf;
+	bool is_due;
 
 	pthread_mutex_lock(&s->c->lock);
 	is_due = sweep_is_due(s, base, CHUNK_IS_WHOLE, &since_ms);
 	pthread_mutex_unlock(&s->c->lock);
-	if (!is_due || sweep_use(s, base) != CHUNK_UNUSED)
-		return false;
-	buf = tally_try_alloc(BLOB_CHUNK);
-	is_whole = buf && !chunk_get_fast(s->c, hash, buf, &len) &&
-		   !chunk_put(s->c, hash, tally_bytes(buf, len));
-	free(buf);
-	return is_whole;
+	return is_due && sweep_use(s, base) == CHUNK_UNUSED &&
+	       !chunk_make_whole(s->c, hash);
 }
 
 static int on_patch(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
@@ -372,6 +367,8 @@ int chunk_collect(struct chunks *c, const struct chunk_collection *what,
 	tally_buf_init(&s.marks, SIZE_MAX);
 	err = sweep(&s);
 	*out = s.stats;
+	c->removed += s.stats.removed;
+	c->removed_bytes += s.stats.removed_bytes;
 	if (err || what->only_counts) {
 		tally_buf_fini(&s.marks);
 		return err;

@@ -41,7 +41,8 @@ struct chunks {
 	struct chunk_mark *marks; /* sorted */
 	size_t nmarks;
 	_Atomic uint64_t last_tmp;
-	_Atomic int64_t count, bytes; /* see chunk_usage */
+	_Atomic int64_t count, bytes;            /* see chunk_usage */
+	_Atomic uint64_t removed, removed_bytes; /* likewise */
 	pthread_mutex_t sums_lock;
 	struct chunk_sums *sums[CHUNK_SUMS]; /* indexed by hash; may be NULL */
 };
@@ -57,5 +58,9 @@ int chunk_find_base(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 /* Restart the file's grace period. The caller holds c->lock. */
 void chunk_restart_grace(
     struct chunks *c, const uint8_t hash[BLOB_HASH_LEN], enum chunk_form form);
+
+/* Store a chunk whole. Fails like chunk_put, or with TALLY_ENOTFOUND. */
+int chunk_make_whole(
+    struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
 
 #endif

@@ -52,13 +52,13 @@ static bool encode(
 }
 
 bool patch_file_make(const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data,
-    const struct patch_file *previous, uint8_t *base_data, uint32_t base_len,
+    const struct chunk_base *base, uint8_t *base_data, uint32_t base_len,
     struct tally_buf *out)
 {
-	const size_t left = data.len - MIN(data.len, previous->spent);
+	const size_t left = data.len - MIN(data.len, base->spent);
 	const size_t max = MIN(MIN(left, data.len / 2), (size_t)PATCH_FILE_MAX);
 	struct tally_buf extents = tally_buf(EXTENTS_MAX);
-	struct patch_file p = *previous;
+	struct patch_file p = {.edit.base = base->hash, .spent = base->spent};
 	bool is_made;
 
 	/* A short chunk must not retain a long base. */

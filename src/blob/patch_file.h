@@ -27,15 +27,15 @@ uint64_t chunk_checksum(
 
 /* Return the bytes that a patch file of len bytes takes on a disk. */
 uint32_t patch_file_cost(size_t len);
-/* Write the patch file for the chunk data to out, which must be empty. Of the
- * previous patch, only the base and the costs matter. base_data has BLOB_CHUNK
- * bytes, begins with the base_len bytes of that base, and is overwritten.
+/* Write the patch file for the chunk data to out, which must be empty.
+ * base_data has BLOB_CHUNK bytes, begins with the base_len bytes of the base,
+ * and is overwritten.
  *
  * Returns false, and leaves out empty, if the chunk should be stored whole.
  * Since each patch repeats the previous one, that is so once the patches would
  * cost more than the chunk. */
 bool patch_file_make(const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data,
-    const struct patch_file *previous, uint8_t *base_data, uint32_t base_len,
+    const struct chunk_base *base, uint8_t *base_data, uint32_t base_len,
     struct tally_buf *out);
 /* Returns 0, TALLY_ECORRUPT or TALLY_ENOMEM. Always call patch_file_fini. */
 int patch_file_decode(

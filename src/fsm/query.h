@@ -14,6 +14,7 @@
 #include "fsm/history/history.h"
 #include "fsm/tenant/tenant.h"
 #include "store/store.h"
+#include "wire/record/chunk_patch.h"
 #include "wire/attr.h"
 #include "wire/record/entry.h"
 #include "wire/record/lock.h"
@@ -192,10 +193,11 @@ int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
 int query_chunk(struct store_txn *t, const struct query_scope *s,
     const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms) TALLY_MUST_CHECK;
 
-/* Get the base that the tenant has stored a chunk with, or else its hash. */
+/* Get the base for a change to a chunk: the one that the tenant has recently
+ * stored it with, or else the chunk itself. */
 int query_chunk_base(struct store_txn *t, const struct query_scope *s,
-    const uint8_t hash[BLOB_HASH_LEN],
-    uint8_t out[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+    const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms,
+    struct chunk_base *out) TALLY_MUST_CHECK;
 
 /* Get the tenant's usage of QUOTA_CHURN at now_ms, and the limit that applies
  * even if none is set. The usage may include chunks whose grace has ended. */

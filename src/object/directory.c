@@ -218,9 +218,9 @@ static int write_file(const struct directory *d, int fd, const char *name,
 	if (d->min_free_bytes &&
 	    tally_file_free_bytes(d->root) < d->min_free_bytes + data.len)
 		return tally_fail(msg, TALLY_EFULL,
-		    "cannot write %s/%s: %" PRIu64
-		    " bytes of its volume must remain free for the data (see min_free_bytes)",
-		    d->root, name, d->min_free_bytes);
+		    "the last %" PRIu64
+		    " bytes of the disk must remain free for the data (see min_free_bytes), so %s cannot be written",
+		    d->min_free_bytes, d->root);
 	return tally_file_write(fd, data) ? fail(d, "write", name, msg) : 0;
 }
 

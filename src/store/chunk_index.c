@@ -9,9 +9,7 @@
 enum {
 	KEY_LEN = 1 + 4 + BLOB_HASH_LEN,
 	RECORD_LEN = 16,
-	SHARING_RECORD_LEN = RECORD_LEN + 5 + BLOB_HASH_LEN,
-	FLAG_RELEASED = 1,
-	FLAG_SHARED = 2,
+	SHARING_RECORD_LEN = RECORD_LEN + 16 + BLOB_HASH_LEN,
 };
 
 static struct tally_bytes index_key(
@@ -41,9 +39,9 @@ int chunk_index_get(struct store_txn *t, uint32_t tenant,
 	if (raw.len == RECORD_LEN)
 		return 0;
 	out->cost = get_le32(raw.p + RECORD_LEN);
-	out->is_released = raw.p[RECORD_LEN + 4] & FLAG_RELEASED;
-	out->is_shared = raw.p[RECORD_LEN + 4] & FLAG_SHARED;
-	memcpy(out->base, raw.p + RECORD_LEN + 5, BLOB_HASH_LEN);
+	out->spent = get_le32(raw.p + RECORD_LEN + 4);
+	out->shared_ms = (int64_t)get_le64(raw.p + RECORD_LEN + 8);
+	memcpy(out->base, raw.p + RECORD_LEN + 16, BLOB_HASH_LEN);
 	return 0;
 }
 
@@ -77,9 +75,9 @@ int chunk_index_put(struct store_txn *t, uint32_t tenant,
 	put_le32(raw + 4, record->len);
 	put_le64(raw + 8, (uint64_t)record->since_ms);
 	put_le32(raw + RECORD_LEN, record->cost);
-	raw[RECORD_LEN + 4] = (record->is_released ? FLAG_RELEASED : 0) |
-			      (record->is_shared ? FLAG_SHARED : 0);
-	memcpy(raw + RECORD_LEN + 5, record->base, BLOB_HASH_LEN);
+	put_le32(raw + RECORD_LEN + 4, record->spent);
+	put_le64(raw + RECORD_LEN + 8, (uint64_t)record->shared_ms);
+	memcpy(raw + RECORD_LEN + 16, record->base, BLOB_HASH_LEN);
 	return store_put(t, STORE_USAGE, key,
 	    tally_bytes(raw, record->cost ? sizeof(raw) : RECORD_LEN), none);
 }

@@ -19,8 +19,11 @@ struct chunk_record {
 	 * besides that, or else 0. See fsm/entry/fsm_chunk.c. */
 	uint32_t cost;
 	uint8_t base[BLOB_HASH_LEN];
-	bool is_released; /* with a cost: a blob has had it, and none does */
-	bool is_shared;   /* with a cost: it stands for a base, not a chunk */
+	/* The rest applies only with a cost. */
+	int64_t shared_ms; /* since when it shares that base */
+	/* Not 0 if it stands for a base, not for a chunk: the sum of the costs
+	 * of the patches that were made against that. */
+	uint32_t spent;
 };
 
 /* Look up a chunk. An unknown one yields a record of zeros. */

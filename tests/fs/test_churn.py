@@ -232,9 +232,31 @@ def old_patches_uploaded_whole(client, first, data):
     return attack
 
 
+def bases_of_one_chunk(client, first, data):
+    """Each is a patch that must then be stored whole."""
+    def attack():
+        head = os.urandom(8)
+        base = patch(client, first, MIB, fill=lambda _: head)
+        patch(client, other, MIB, fill=lambda _: head)  # in another form, it has no base
+        return base and patch(client, base, MIB, fill=lambda _: b"the same")
+
+    other = upload(client, b"another!" + data[8:])
+    return attack
+
+
+def patches_as_new_blobs(client, first, _):
+    """The history and the archive store them whole."""
+    def attack():
+        if digest := patch(client, first, MIB):
+            commit(client, digest)
+            return client.expect(202, "POST", "blob/delete?key=file")
+    return attack
+
+
 @pytest.mark.parametrize("store", ["disk", "s3"])
 @pytest.mark.parametrize("prepare", [forks_of_a_large_patch, small_chunks_that_grow,
-                                     patches_uploaded_whole, old_patches_uploaded_whole, erasures])
+                                     patches_uploaded_whole, old_patches_uploaded_whole, erasures,
+                                     bases_of_one_chunk, patches_as_new_blobs])
 def test_a_tenant_cannot_take_more_than_its_limit(sandbox, store, prepare):
     env = {**start_s3(sandbox), "TALLY_BLOBS_BACKEND": "s3",
            "TALLY_BLOBS_S3": "s3://tally/blobs"} if store == "s3" else {}
@@ -292,19 +314,25 @@ def test_the_charge_does_not_reveal_another_tenants_base(node):
     assert charge(b"first") and charge(secret + b".") == charge(os.urandom(9001))
 
 
-def test_the_charge_does_not_reveal_another_tenants_chunk(node):
-    def charge(guess):
-        before = client.get("limits")["usage"]["churn_bytes"]
-        digest = client.expect(200, "POST", f"blob/patch?hash={template}&size={MIB}",
-                               struct.pack("<II", 0, 4) + guess).json["hash"]
-        assert patch(client, digest, MIB, 100)
-        return client.get("limits")["usage"]["churn_bytes"] - before
+@pytest.mark.parametrize("seed", range(4))
+def test_the_charge_does_not_reveal_another_tenants_chunks(node, seed):
+    """Two tenants do the same with different data. A third uploads some of the first one's."""
+    def charges(tenant, is_shadowed):
+        node.tally("tenant", "create", tenant)
+        client, other = node.remote_client(tenant), node.remote_client()
+        choices, rest, used = random.Random(seed), os.urandom(10 * BLOCK), []
+        known = [(upload(client, head + rest), head) for head in (b"aa", b"bb")]
+        for _ in range(150):
+            (digest, head), at = choices.choice(known[-6:]), choices.randrange(2)
+            byte = choices.choice([b"a", b"b", b"c"])
+            head = head[:at] + byte + head[at + 1:]
+            known.append((patch(client, digest, len(head + rest), at, 1, lambda _: byte), head))
+            if choices.random() < 0.2 and is_shadowed:
+                assert upload(other, head + rest)
+            used.append(client.get("limits?consistency=linearizable")["usage"]["churn_bytes"])
+        return used
 
-    node.tally("tenant", "create", "curious")
-    client, rest = node.remote_client("curious"), os.urandom(MIB - 4)
-    node.api.expect(200, "PUT", "blob/set?key=secret", b"1234" + rest)
-    template = upload(client, b"????" + rest)
-    assert charge(b"0000") and charge(b"1234") == charge(b"9999")
+    assert charges("curious", True) == charges("control", False)
 
 
 def test_a_node_that_missed_the_patches_stores_them_as_patches(cluster, host):

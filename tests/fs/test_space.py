@@ -3,6 +3,7 @@
 what a client can write."""
 import contextlib
 import hashlib
+import itertools
 import json
 import os
 import shutil
@@ -156,20 +157,26 @@ def test_an_upload_continues_on_another_node(sandbox, cluster):
     assert cluster.leader().api.expect(200, "GET", "blob/get?key=upload", Accept=RAW).body == data
 
 
-@pytest.mark.parametrize("source", ["history", "backup"])
-def test_an_undo_leaves_a_node_that_cannot_store_the_old_chunks(cluster, source):
+@pytest.mark.parametrize("left", [RESERVE - MIB, MIB], ids=["for blobs", "for anything"])
+@pytest.mark.parametrize("source", ["history", "backup", "file"])
+def test_an_undo_leaves_a_node_without_space(sandbox, cluster, source, left):
     full, other = cluster.followers()
-    old, name = random_text(1000), f"/blobs/from-{source}"
-    with filled(full):
+    old, name = random_text(1000), f"/blobs/{source}{left}"
+    with filled(full, left=left):
+        wait_for(lambda: not free_bytes(full, "blobs"), "a full node")
         other.tally("set", name, old)
-        if source == "backup":
-            other.tally("backup", "create", "before")
+        if source != "history":
+            other.tally("backup", "create", label := f"{source}{left}")
         other.tally("set", name, "new")
         undo = ["revert", other.api.get("/status")["revision"], "--yes"]
-        if source == "backup":
-            other.tally("history", "purge", "from-backup", "--yes")
-            undo = ["restore", "before", name, "--yes"]
-        assert "disk for blobs is full" in run("tally", "-s", full.socket, *undo, status=1).err
+        if source != "history":
+            other.tally("history", "purge", label, "--yes")
+            undo = ["restore", label, name, "--yes"]
+        if source == "file":
+            other.tally("backup", "download", label, sandbox.dir / "file.tar")
+            undo = ["restore", "--from", sandbox.dir / "file.tar", "--prefix", label, "--yes"]
+        refusal = run("tally", "-s", full.socket, *undo, status=1).err
+        assert ("disk for blobs is full" if left > MIB or source == "history" else "space") in refusal
         run("tally", "-s", addresses(cluster, full), *undo)
         assert stored(other, name) == old
 
@@ -289,6 +296,62 @@ def test_following_the_alarm_spares_the_archive_if_there_is_space(sandbox, delet
     wait_until_archived()
     run("tally", "restore", "--from", disk / "backups", revision, "-D", sandbox.dir / "restored")
     assert node.metric("tally_archive_gaps_total") == 0
+
+
+@pytest.mark.usefixtures("cluster")  # for its mount namespace
+def test_following_the_alarm_frees_what_the_archive_holds(sandbox):
+    node = Node(sandbox, env={"TALLY_ARCHIVE_ENABLED": "yes", "TALLY_MIN_FREE_BYTES": "8M"})
+    node.options += ["--name", node.name]
+    node.disk = small_disk(sandbox, sandbox.dir / "disk")
+    node.data = node.disk / "data"
+    node.start().tally("history", "exclude", "dump", "--yes")
+    node.api.expect(200, "PUT", "blob/set?key=dump", os.urandom(10 * CHUNK))
+    node.tally("delete", "/blobs/dump")
+    wait_for(lambda: json.loads(node.tally("--json", "archive", "status").out).get(
+        "archived_revision") == node.api.get("/status")["revision"], "the archive")
+    node.stop()
+    node.env["TALLY_BLOBS_GRACE"] = "1"
+    node.start()
+    wait_for(lambda: not list(node.data.glob("blobs/??/*")), "the collection")
+    with filled(node):
+        wait_for(lambda: advice(node).endswith("`tally config archive.max_bytes SIZE`"))
+        node.tally("config", "archive.max_bytes", "1M")
+        wait_for(lambda: free_bytes(node, "blobs") > 8 * CHUNK, "a shorter archive")
+
+
+@pytest.mark.parametrize("rows", ["id = 1", "true"])
+def test_a_database_is_rolled_back_on_a_full_disk(sandbox, cluster, rows):
+    directory = mount_all(sandbox, cluster, cluster[1]).path / "blobs"
+    run("sqlite3", sandbox.dir / "db", "CREATE TABLE t(id INTEGER PRIMARY KEY, v);"
+        "INSERT INTO t SELECT value, randomblob(200) FROM generate_series(1, 25000)",
+        f".shell cp {sandbox.dir}/db {directory}", "PRAGMA synchronous=OFF; BEGIN;"
+        f"UPDATE t SET v = randomblob(200) WHERE {rows}",
+        f".shell cp {sandbox.dir}/db {sandbox.dir}/db-journal {directory}")
+    with filled(*cluster):
+        assert run("sqlite3", directory / "db", "PRAGMA integrity_check").out == "ok\n"
+    assert not (directory / "db-journal").exists()
+    assert_same(get(directory / "db"), get(sandbox.dir / "db"))
+
+
+def test_a_collection_counts_what_it_removes_beside_a_writer(sandbox, cluster):
+    def write():
+        for n in itertools.count():
+            node.api.expect(200, "PUT", f"blob/set?key=busy/{n}", os.urandom(10000))
+            if is_collected.wait(0.1):
+                break
+
+    (full, node), is_collected = cluster.followers(), threading.Event()
+    node.tally("history", "exclude", "counted", "--yes")
+    node.api.expect(200, "PUT", "blob/set?key=counted", os.urandom(CHUNK))
+    node.tally("delete", "/blobs/counted")
+    with filled(full):
+        wait_for(lambda: "blob_disk_full" in node.tally("status", status=None).out)
+        (writer := threading.Thread(target=write)).start()
+        try:
+            assert json.loads(node.tally("--json", "gc").out)["removed_bytes"] >= CHUNK
+        finally:
+            is_collected.set()
+            writer.join()
 
 
 def test_a_collection_needs_no_alarm(sandbox, cluster):

@@ -227,7 +227,7 @@ static const char *audit_holding(
     struct audit *a, struct tally_bytes key, struct tally_bytes value)
 {
 	if (key.p[0] == 'c' && key.len == 5 + BLOB_HASH_LEN &&
-	    (value.len == 16 || value.len == 21 + BLOB_HASH_LEN)) {
+	    (value.len == 16 || value.len == 32 + BLOB_HASH_LEN)) {
 		const uint32_t refs = get_le32(value.p);
 		/* If it shares a base, only its cost counts. */
 		const uint32_t len =

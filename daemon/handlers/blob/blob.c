@@ -35,6 +35,8 @@ static const char *failure_text(struct host *h, int err)
 		       "every chunk but the last must have 4 MiB";
 	case TALLY_ECORRUPT:
 		return "a chunk of this blob is corrupt or missing, and no node has a valid copy";
+	case TALLY_EFULL:
+		return BLOB_FULL_TEXT;
 	case TALLY_EQUOTA:
 		return "the tenant has reached its limit for replaced, deleted and unfinished blobs; "
 		       "wait for blobs.grace, or raise the limit with `tally limits churn=NUMBER`";
@@ -93,10 +95,7 @@ static void on_done(struct job *j)
 		return;
 	}
 	t->request->chunk_epoch = t->epoch;
-	if (err == TALLY_EFULL)
-		err = request_fail(t->request,
-		    request_blob_full_error(t->request), BLOB_FULL_TEXT);
-	else if (err == TALLY_EAGAIN && t->is_local)
+	if (err == TALLY_EAGAIN && t->is_local)
 		err = revocation_fail_unconfirmed(t->request);
 	else if (err == TALLY_ECORRUPT && t->names_chunks)
 		err = transfer_fail_missing(t->request);
@@ -226,7 +225,8 @@ static void on_claimed(struct proposal *p)
 		err = propose_fail(t->request, p);
 	else if (err)
 		err = fail_claim(t->request, err, &p->result);
-	t->is_at_limit = !err && p->result.has_number;
+	t->has_new_chunk = !p->result.has_number;
+	t->is_at_limit = p->result.number;
 	host_proposal_fini(p);
 	t->is_busy = false;
 	/* Even if the client has left: a chunk that is claimed but not stored

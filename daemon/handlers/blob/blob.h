@@ -25,7 +25,8 @@ struct transfer {
 	bool is_sending; /* the response has begun */
 	bool is_local; /* the job may use neither the bucket nor other nodes */
 	bool names_chunks; /* the hashes are the client's, not the store's */
-	bool is_at_limit;  /* the last claim forbids storing its chunks again */
+	/* The result of the last claim, if any; see struct cmd_chunks. */
+	bool has_new_chunk, is_at_limit;
 };
 
 /* Start t, which takes a reference to r. The state of service counts the

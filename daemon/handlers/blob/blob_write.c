@@ -29,12 +29,12 @@ struct upload {
 	struct tally_buf chunk;      /* being stored */
 	uint8_t hash[BLOB_HASH_LEN]; /* of that chunk */
 	struct chunk_edit edit;      /* that yields it, for blob/patch */
-	const uint8_t *patch_base;   /* NULL if the client may learn of any */
-	struct tally_buf patch_file; /* if it is not stored whole */
-	struct tally_buf hashes;     /* of the stored chunks */
-	struct blob_list list;       /* being checked for a quorum */
-	struct blob_target target;   /* of cmd, once it is known */
-	struct tally_buf patches;    /* for cmd */
+	const struct chunk_base *patch_base; /* see chunk_make_patch */
+	struct tally_buf patch_file;         /* if it is not stored whole */
+	struct tally_buf hashes;             /* of the stored chunks */
+	struct blob_list list;               /* being checked for a quorum */
+	struct blob_target target;           /* of cmd, once it is known */
+	struct tally_buf patches;            /* for cmd */
 	uint64_t size;
 	tally_msec refreshed_ms; /* start of the chunks' grace period */
 	bool is_received;
@@ -174,23 +174,8 @@ static int finish_chunk(struct upload *u)
 
 static int advance(struct upload *u);
 
-/* The files of a chunk must last as long as its renewed record. */
-static int retain_chunk(struct blob *b, const struct upload *u)
+static int put_chunk(struct blob *b, struct upload *u)
 {
-	const int err = blob_ensure_quorum(
-	    b, &(struct blob_list){
-		   .size = u->chunk.len, .n = 1, .hashes = u->hash});
-
-	return err == TALLY_ECORRUPT ? TALLY_EQUOTA : err;
-}
-
-/* Runs on a worker. */
-static int run_store(struct blob *b, struct transfer *t)
-{
-	struct upload *u = upload_of(t);
-
-	if (t->is_at_limit)
-		return retain_chunk(b, u);
 	if (u->edit.base)
 		return blob_put_edited(b, u->hash, tally_buf_bytes(&u->chunk),
 		    tally_buf_bytes(&u->patch_file));
@@ -198,6 +183,33 @@ static int run_store(struct blob *b, struct transfer *t)
 		return blob_put_deferred(
 		    b, tally_buf_bytes(&u->chunk), u->hash);
 	return blob_put(b, tally_buf_bytes(&u->chunk), u->hash);
+}
+
+/* Report whether a full disk may accept the chunk without storing it again, so
+ * that a database can be rolled back. A short upload may be the first line of a
+ * file, and must not replace that while the rest cannot be stored. */
+static bool may_be_rollback(const struct upload *u)
+{
+	return !u->transfer.has_new_chunk &&
+	       (u->edit.base || u->chunk.len > CHUNK_PATCH_BYTES_MAX);
+}
+
+/* Runs on a worker. */
+static int run_store(struct blob *b, struct transfer *t)
+{
+	struct upload *u = upload_of(t);
+	const struct blob_list chunk = {u->chunk.len, 1, u->hash};
+	int err;
+
+	if (t->is_at_limit) {
+		err = blob_ensure_quorum(b, &chunk);
+		return err == TALLY_ECORRUPT ? TALLY_EQUOTA : err;
+	}
+	err = put_chunk(b, u);
+	if (err == TALLY_EFULL && may_be_rollback(u) &&
+	    blob_ensure_quorum(b, &chunk) == 0)
+		return 0;
+	return err;
 }
 
 static int on_stored(struct transfer *t)
@@ -426,7 +438,7 @@ int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
 	uint8_t *base = arena_alloc(&r->arena, BLOB_HASH_LEN);
 	const struct chunk_edit edit = {
 	    .base = base, .len = (uint32_t)a->size, .extents = a->extents};
-	uint8_t *patch_base = NULL;
+	struct chunk_base *patch_base = NULL;
 	struct upload *u = NULL;
 	int err;
 
@@ -436,9 +448,9 @@ int handle_blob_patch(struct request *r, const struct blob_patch_args *a)
 	if (!transfer_may_read(r, a->hash, base, &err))
 		return err;
 	if (transfer_checks_chunks(r)) {
-		patch_base = arena_alloc(&r->arena, BLOB_HASH_LEN);
-		err = query_chunk_base(
-		    r->view.txn, &r->view.scope, base, patch_base);
+		patch_base = arena_alloc(&r->arena, sizeof(*patch_base));
+		err = query_chunk_base(r->view.txn, &r->view.scope, base,
+		    ttl_to_ms(r->host->opts.conf->blobs.grace_s), patch_base);
 	}
 	if (!err)
 		err = upload_begin(r, 0, &u);

@@ -123,7 +123,8 @@ void chunk_grant_put(struct request *r, const uint8_t hash[BLOB_HASH_LEN],
 		return;
 	grant_name(r, hash, name);
 	tally_buf_put(items, name, sizeof(name));
-	tally_buf_le32(items, is_in_memory(r, name) ? CMD_CHUNK_GRANT : 0);
+	tally_buf_le32(
+	    items, is_in_memory(r, name) ? CMD_CHUNK_GRANT : CMD_CHUNK_GRANTED);
 }
 
 int chunk_grant_fail(struct request *r)

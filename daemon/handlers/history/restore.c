@@ -26,9 +26,6 @@ static void on_staged(
 	c->undo.revision = revision;
 	if (err == TALLY_ENOTSUP && *c->why.text)
 		err = TALLY_ERANGE;
-	/* Another node has neither an upload nor this machine's files. */
-	if (o->lacks_blob_space && !o->upload && !o->location)
-		err = request_blob_full_error(r);
 	if (err && *c->why.text)
 		(void)request_fail(r, err, "%s; %s", c->why.text, reason);
 	else if (err)
@@ -188,6 +185,9 @@ int handle_restore_upload(
 	struct upload *u = arena_alloc(&r->arena, sizeof(*u));
 	int err;
 
+	/* The restore cannot move to another node after its upload. */
+	if (!a->offset && request_should_leave_full_node(r))
+		return request_fail(r, TALLY_EFULL, "this node's disk is full");
 	u->request = r;
 	u->piece = (struct restore_piece){.upload = a->upload,
 	    .offset = a->offset,

@@ -133,8 +133,6 @@ static void on_done(struct job *j)
 			s->running[i] = NULL;
 	if (err && err != TALLY_ENOTENANT) /* the reply names the tenant */
 		u->request->msg = j->msg;
-	if (u->lacks_blob_space)
-		err = request_blob_full_error(u->request);
 	if (!u->is_outside || (err = u->on_outside(u)))
 		undo_finish(u, err);
 	start_waiting(s);

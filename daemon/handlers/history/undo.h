@@ -33,7 +33,6 @@ struct undo {
 
 	/* Set by the job. */
 	bool is_outside;
-	bool lacks_blob_space;            /* for the chunks to bring back */
 	struct repo_query query;          /* that selects the point */
 	struct past_backup backup, saved; /* the ID is "" if there is none */
 	uint64_t revision;                /* 0 if nothing has changed */

@@ -790,7 +790,6 @@ static int ensure_chunks(struct run *r)
 			    (int)MIN(path.len, 200), (const char *)path.p,
 			    chunk_failure_text(err));
 	}
-	r->undo->lacks_blob_space = err == TALLY_EFULL;
 	/* The backup has its own copy. */
 	r->undo->is_outside =
 	    err == TALLY_ECORRUPT && *r->undo->backup.manifest.id;
@@ -813,7 +812,7 @@ static int claim_rebuilt(struct run *r)
 		cmd.tenant = rd_bytes(&in, rd_u8(&in));
 		cmd.chunks.items = rd_bytes(&in, CMD_CHUNK_LEN);
 		err = job_execute(&r->undo->job, &cmd, false, &result, r->msg);
-		if (!err && result.has_number) /* it must not be stored */
+		if (!err && result.number) /* it must not be stored */
 			err = TALLY_EQUOTA;
 		cmd_result_fini(&result);
 	}

@@ -181,15 +181,16 @@ static int collect_in_new_epoch(struct job *j, struct chunk_stats *out)
 static int run_collection(struct job *j)
 {
 	struct collection *c = list_of(j, struct collection, job);
-	struct chunk_stats *s = &c->stats, last;
+	struct blob *blob = job_host(j)->parts.blob;
+	struct chunk_stats *s = &c->stats, last, before, after;
 	int err = collect(j, s);
 
 	(void)malloc_trim(0);
 	/* That has measured the disk, which may just have filled. */
-	c->is_early |=
-	    blob_free_bytes(job_host(j)->parts.blob) < ALMOST_FULL_BYTES;
+	c->is_early |= blob_free_bytes(blob) < ALMOST_FULL_BYTES;
 	if (err || !c->is_early)
 		return err;
+	before = blob_usage(blob);
 	err = collect_in_new_epoch(j, &last);
 	if (!err && !job_sleep(&j->progress, BLOB_NOTICE_MS))
 		err = TALLY_EAGAIN;
@@ -198,9 +199,9 @@ static int run_collection(struct job *j)
 	if (err)
 		return err;
 	/* The node's own thread may have removed them first. */
-	s->removed = s->chunks - MIN(s->chunks, last.chunks - last.removed);
-	s->removed_bytes =
-	    s->bytes - MIN(s->bytes, last.bytes - last.removed_bytes);
+	after = blob_usage(blob);
+	s->removed += after.removed - before.removed;
+	s->removed_bytes += after.removed_bytes - before.removed_bytes;
 	s->unused = s->removed + last.unused - last.removed;
 	return 0;
 }

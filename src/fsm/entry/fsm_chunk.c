@@ -8,9 +8,14 @@
  *
  * A chunk that is stored as a patch counts with the cost of that. Its base is
  * charged in full to a "shared" record, which is loose for as long as any of
- * its chunks is. The base's own record becomes one of those chunks. A cost
- * applies until the end of the grace period after the chunk's first release,
- * and only to the form that it was claimed in: a node may store it whole later.
+ * its chunks is. The base's own record becomes one of those chunks. A cost is
+ * the exception, and the chunk counts in full again at the first of:
+ *
+ * - a claim or a release a grace period after the cost began, since a node may
+ *   have stored it whole meanwhile;
+ * - a claim in another form;
+ * - a reference that replaces no chunk of the same base, since the history and
+ *   the archive then store it whole.
  *
  * The index also holds grants (CMD_CHUNK_GRANT), which expire like loose
  * chunks.
@@ -52,6 +57,23 @@ static bool is_current(
 	return r->refs ||
 	       (r->len && (now_ms <= r->since_ms ||
 			      (uint64_t)(now_ms - r->since_ms) < grace_ms));
+}
+
+/* While a chunk has its cost, its base has not been collected. */
+static bool has_cost(
+    const struct chunk_record *r, int64_t now_ms, uint64_t grace_ms)
+{
+	return r->cost && (now_ms <= r->shared_ms ||
+			      (uint64_t)(now_ms - r->shared_ms) < grace_ms);
+}
+
+/* Get the hash under which the shared record of a base is stored. */
+static const uint8_t *shared_name(
+    const uint8_t *base, uint8_t out[BLOB_HASH_LEN])
+{
+	for (size_t i = 0; i < BLOB_HASH_LEN; i++)
+		out[i] = (uint8_t)~base[i];
+	return out;
 }
 
 static int grace_get(struct fsm_ctx *c, uint32_t tenant, uint64_t *out_ms)
@@ -115,35 +137,38 @@ static int base_share(struct fsm_ctx *c, const uint8_t *base)
 		return err;
 	is = was;
 	is.cost = FSM_LOOSE_CHUNK_MIN;
+	is.shared_ms = chunk_now_ms(c);
 	memcpy(is.base, base, BLOB_HASH_LEN);
 	return chunk_replace(c, base, &was, &is);
+}
+
+/* Create or renew the shared record of a base, for a chunk of len bytes whose
+ * patch has just added spent to its costs. */
+static int base_charge(
+    struct fsm_ctx *c, const uint8_t *base, uint32_t len, uint32_t spent)
+{
+	uint8_t name[BLOB_HASH_LEN];
+	struct chunk_record was, is = {.since_ms = c->latest_ns / NS_PER_MS};
+	int err = chunk_index_get(
+	    c->txn, c->tenant.id, shared_name(base, name), &was);
+
+	if (!err && !was.len)
+		err = base_share(c, base);
+	/* A base is at most an eighth longer than any of its chunks. */
+	is.len = is.cost = was.len ? was.len : len;
+	is.spent = MAX(MIN(was.spent + spent, (uint32_t)BLOB_CHUNK), 1U);
+	return err ? err : chunk_replace(c, name, &was, &is);
 }
 
 /* Like chunk_replace, and renew the shared record of a loose chunk's base. */
 static int chunk_update(struct fsm_ctx *c, const uint8_t *hash,
     const struct chunk_record *was, const struct chunk_record *is)
 {
-	uint8_t key[BLOB_HASH_LEN];
-	struct chunk_record shared;
-	uint32_t len;
-	int err = chunk_replace(c, hash, was, is);
+	const int err = chunk_replace(c, hash, was, is);
 
-	if (err || !is->cost || !is_loose(is))
-		return err;
-	for (size_t i = 0; i < sizeof(key); i++)
-		key[i] = (uint8_t)~is->base[i];
-	err = chunk_index_get(c->txn, c->tenant.id, key, &shared);
-	if (!err && !shared.len)
-		err = base_share(c, is->base);
-	if (err)
-		return err;
-	/* A base is at most an eighth longer than any of its chunks. */
-	len = shared.len ? shared.len : is->len;
-	return chunk_replace(c, key, &shared,
-	    &(struct chunk_record){.len = len,
-		.cost = len,
-		.is_shared = true,
-		.since_ms = is->since_ms});
+	return err || !is->cost || !is_loose(is)
+		   ? err
+		   : base_charge(c, is->base, is->len, 0);
 }
 
 /* Forget up to max of the tenant's loose chunks whose grace has ended. */
@@ -174,20 +199,37 @@ static int chunks_trim(struct fsm_ctx *c, uint64_t grace_ms, uint32_t max)
 
 /* --- References */
 
+/* Clear the cost of r, unless the chunk that it replaces, or NULL, is its base
+ * or shares that. */
+static int check_replaced(
+    struct fsm_ctx *c, const uint8_t *replaced, struct chunk_record *r)
+{
+	struct chunk_record old = {0};
+	int err = 0;
+
+	if (!r->cost || (replaced && !memcmp(replaced, r->base, BLOB_HASH_LEN)))
+		return 0;
+	if (replaced)
+		err = chunk_index_get(c->txn, c->tenant.id, replaced, &old);
+	if (!old.cost || memcmp(old.base, r->base, BLOB_HASH_LEN) != 0)
+		r->cost = 0;
+	return err;
+}
+
 /* Add (sign 1) or remove (sign -1) the references of list, except where other
  * has the same chunk at the same position. */
 static int chunks_reference(struct fsm_ctx *c, const struct blob_list *list,
-    const struct blob_list *other, int sign)
+    const struct blob_list *other, int sign, uint64_t grace_ms)
 {
 	int err = 0;
 
 	for (uint32_t i = 0; !err && i < list->n; i++) {
 		const size_t at = (size_t)i * BLOB_HASH_LEN;
 		const uint8_t *hash = list->hashes + at;
+		const uint8_t *rival = i < other->n ? other->hashes + at : NULL;
 		struct chunk_record was, is;
 
-		if (i < other->n &&
-		    !memcmp(hash, other->hashes + at, BLOB_HASH_LEN))
+		if (rival && !memcmp(hash, rival, BLOB_HASH_LEN))
 			continue;
 		err = chunk_index_get(c->txn, c->tenant.id, hash, &was);
 		if (err || (sign < 0 && !was.refs))
@@ -196,9 +238,12 @@ static int chunks_reference(struct fsm_ctx *c, const struct blob_list *list,
 		is.refs += (uint32_t)sign;
 		is.len = was.len ? was.len : blob_chunk_len(list->size, i);
 		is.since_ms = is.refs ? 0 : c->latest_ns / NS_PER_MS;
-		is.cost = was.is_released ? 0 : was.cost;
-		is.is_released = !is.refs;
-		err = chunk_update(c, hash, &was, &is);
+		if (!has_cost(&was, chunk_now_ms(c), grace_ms))
+			is.cost = 0;
+		if (sign > 0)
+			err = check_replaced(c, rival, &is);
+		if (!err)
+			err = chunk_update(c, hash, &was, &is);
 	}
 	return err;
 }
@@ -237,13 +282,13 @@ int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e)
 
 	if (!err && e && e->is_blob)
 		err = blob_list_decode(e->value, &is);
+	if (!err && (is.n || was.n))
+		err = grace_get(c, c->tenant.id, &grace_ms);
 	if (!err)
-		err = chunks_reference(c, &is, &was, 1);
+		err = chunks_reference(c, &is, &was, 1, grace_ms);
 	if (err || !was.n)
 		return err;
-	err = chunks_reference(c, &was, &is, -1);
-	if (!err)
-		err = grace_get(c, c->tenant.id, &grace_ms);
+	err = chunks_reference(c, &was, &is, -1, grace_ms);
 	return err ? err
 		   : chunks_trim(c, grace_ms, was.n + TRIM_STEP_OF_UPDATE);
 }
@@ -329,17 +374,20 @@ static int chunks_check(
 			has_new |=
 			    !is_current(&has, chunk_now_ms(c), op->grace_ms);
 			err = len && len <= BLOB_CHUNK ? 0 : TALLY_EINVAL;
-		} else if (has.is_shared ||
+		} else if (has.spent ||
+			   (has.len == CMD_CHUNK_GRANT) !=
+			       (len == CMD_CHUNK_GRANTED) ||
 			   !is_current(&has, chunk_now_ms(c), op->grace_ms)) {
 			err = TALLY_ENOTFOUND;
-		} else if (len && len != has.len) {
+		} else if (len && len != CMD_CHUNK_GRANTED && len != has.len) {
 			err = TALLY_EINVAL; /* it would be charged too little */
 		}
 	}
+	r->has_number = !has_new;
 	if (err || op->must_be_indexed || !limit || loose < limit ||
 	    loose - limit < limit / 4 * op->margin)
 		return err;
-	r->has_number = !has_new;
+	r->number = !has_new;
 	return has_new ? refuse(r, QUOTA_CHURN, loose, limit) : 0;
 }
 
@@ -355,12 +403,14 @@ static int chunk_claim(
 		return err;
 	is = was;
 	is.since_ms = was.refs ? 0 : c->latest_ns / NS_PER_MS;
-	if (was.is_released || changes_form(op, at, &was))
+	if (!has_cost(&was, chunk_now_ms(c), op->grace_ms) ||
+	    changes_form(op, at, &was))
 		is.cost = 0;
 	if (!was.len)
 		is.len = get_le32(hash + BLOB_HASH_LEN);
 	if (!was.len && op->base.len && !at) {
 		is.cost = op->patch_cost;
+		is.shared_ms = chunk_now_ms(c);
 		memcpy(is.base, op->base.p, BLOB_HASH_LEN);
 	}
 	if (was.len && is.since_ms == was.since_ms && is.cost == was.cost)
@@ -375,6 +425,10 @@ static int chunks_claim(struct fsm_ctx *c, const struct cmd_chunks *op)
 
 	for (size_t at = 0; !err && at < op->items.len; at += CMD_CHUNK_LEN)
 		err = chunk_claim(c, op, at);
+	/* Whatever the chunk itself costs, the nodes store its base whole. */
+	if (!err && op->base.len && op->items.len && !op->must_be_indexed)
+		err = base_charge(c, op->base.p,
+		    get_le32(op->items.p + BLOB_HASH_LEN), op->patch_cost);
 	return err;
 }
 
@@ -389,6 +443,7 @@ int fsm_op_chunks(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	    op->chunks.items.len % CMD_CHUNK_LEN || !op->chunks.grace_ms ||
 	    op->chunks.grace_ms > INT64_MAX ||
 	    op->chunks.margin > CMD_MARGIN_ERASE ||
+	    op->chunks.patch_cost > BLOB_CHUNK ||
 	    (op->chunks.base.len && op->chunks.base.len != BLOB_HASH_LEN))
 		return TALLY_EINVAL;
 	if (quota && op->chunks.blob_size > quota) {
@@ -402,17 +457,24 @@ int fsm_op_chunks(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		err = chunks_check(c, &op->chunks, r);
 	if (!err)
 		err = fsm_tenant_create(c);
-	claim.must_be_indexed |= r->has_number; /* so their forms remain */
+	claim.must_be_indexed |= r->number != 0; /* so their forms remain */
 	return err ? err : chunks_claim(c, &claim);
 }
 
 int query_chunk_base(struct store_txn *t, const struct query_scope *s,
-    const uint8_t hash[BLOB_HASH_LEN], uint8_t out[BLOB_HASH_LEN])
+    const uint8_t hash[BLOB_HASH_LEN], uint64_t grace_ms,
+    struct chunk_base *out)
 {
+	uint8_t name[BLOB_HASH_LEN];
 	struct chunk_record has;
-	const int err = chunk_index_get(t, s->tenant, hash, &has);
+	int err = chunk_index_get(t, s->tenant, hash, &has);
 
-	memcpy(out, !err && has.cost ? has.base : hash, BLOB_HASH_LEN);
+	memcpy(out->hash, has_cost(&has, s->now_ms, grace_ms) ? has.base : hash,
+	    BLOB_HASH_LEN);
+	if (!err)
+		err = chunk_index_get(
+		    t, s->tenant, shared_name(out->hash, name), &has);
+	out->spent = is_current(&has, s->now_ms, grace_ms) ? has.spent : 0;
 	return err;
 }
 

@@ -27,6 +27,12 @@ struct chunk_edit {
 	struct tally_bytes extents;
 };
 
+/* The chunk that the result of an edit is stored as a difference from. */
+struct chunk_base {
+	uint8_t hash[BLOB_HASH_LEN];
+	uint32_t spent; /* bytes on disk of the earlier differences */
+};
+
 /* Append one extent. data is not empty. */
 void chunk_patch_put_extent(
     size_t offset, struct tally_bytes data, struct tally_buf *out);

@@ -104,14 +104,16 @@ struct cmd_publish {
 /* The length of an item of CMD_CHUNKS that is no chunk, but records a client's
  * right to one. It is free of charge, and need not be indexed already. */
 #define CMD_CHUNK_GRANT UINT32_MAX
+/* Likewise for one that must be indexed already. */
+#define CMD_CHUNK_GRANTED (CMD_CHUNK_GRANT - 1)
 
 /* By how many quarters a claim may exceed QUOTA_CHURN. A database needs
  * overwrites for its rollback, and then cuts its journal or writes zeros. */
 enum cmd_margin { CMD_MARGIN_NONE, CMD_MARGIN_OVERWRITE, CMD_MARGIN_ERASE };
 
 /* Add chunks to the tenant's index, or restart their grace periods. At
- * QUOTA_CHURN, a new one is refused. If there is none, the result has a number,
- * and the chunks must not be stored again. */
+ * QUOTA_CHURN, a new one is refused. If there is none, the result has a number:
+ * 1 at that limit, where the chunks must not be stored again, and else 0. */
 struct cmd_chunks {
 	struct tally_bytes items; /* of CMD_CHUNK_LEN bytes each */
 	uint64_t grace_ms;

@@ -314,7 +314,7 @@ START_TEST(patches_cost_their_size_and_one_base)
 	ck_assert_int_eq(claim_patch(1 + PATCHES, 1, COST), 0);
 	ck_assert_int_eq(claim_patch(2, 1, COST), 0);
 	ck_assert_int_eq(claim("default", 1, BLOB_CHUNK, false), 0);
-	ck_assert(f.r.has_number); /* none may be stored */
+	ck_assert(f.r.number); /* none may be stored */
 	ck_assert_int_eq(use("default", (uint8_t)~1, 0), TALLY_ENOTFOUND);
 	tfsm_sleep_ms(&f, GRACE_MS);
 	ck_assert_uint_eq(churn(), 0);
@@ -402,6 +402,31 @@ START_TEST(no_series_of_claims_takes_more_than_it_is_charged)
 }
 END_TEST
 
+/* Another tenant may have had it stored whole meanwhile. */
+START_TEST(a_patch_that_is_retained_for_long_counts_in_full)
+{
+	ck_assert_int_eq(claim_patch(2, 1, 8192), 0);
+	for (int i = 0; i < 4; i++) {
+		ck_assert_uint_eq(
+		    churn(), BLOB_CHUNK + (i < 3 ? 8192 : BLOB_CHUNK));
+		tfsm_sleep_ms(&f, GRACE_MS * 2 / 5);
+		ck_assert_int_eq(use("default", 2, 0), 0);
+	}
+}
+END_TEST
+
+/* It has no file, so retaining it would fail after the other chunks' records
+ * have been renewed. */
+START_TEST(a_grant_is_no_chunk)
+{
+	ck_assert_int_eq(claim("default", 1, CMD_CHUNK_GRANT, false), 0);
+	ck_assert_int_eq(claim("default", 2, 1, false), 0);
+	ck_assert_int_eq(use("default", 1, CMD_CHUNK_GRANTED), 0);
+	ck_assert_int_eq(use("default", 1, 0), TALLY_ENOTFOUND);
+	ck_assert_int_eq(use("default", 2, CMD_CHUNK_GRANTED), TALLY_ENOTFOUND);
+}
+END_TEST
+
 START_TEST(a_collection_refuses_chunks_that_were_found_before_it)
 {
 	struct cmd op = blob_op(CMD_MKDIR, "a");
@@ -427,6 +452,8 @@ int main(void)
 	    unreferenced_chunks_are_limited_by_the_quota,
 	    patches_cost_their_size_and_one_base,
 	    no_series_of_claims_takes_more_than_it_is_charged,
+	    a_patch_that_is_retained_for_long_counts_in_full,
+	    a_grant_is_no_chunk,
 	    a_collection_refuses_chunks_that_were_found_before_it};
 
 	return RUN_TESTS_WITHIN("fsm_blob", on_open, on_close, tests);
