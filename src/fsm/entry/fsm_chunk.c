@@ -351,13 +351,22 @@ static bool changes_form(
 	       (is_patch && op->patch_cost > r->cost);
 }
 
-/* Check that the tenant may have the items of op, without a change. A chunk
- * that it has already is never refused, so a write can always be undone. */
+/* Report whether the tenant's loose chunks must expire. Neither new chunks nor
+ * deletions get this far, only retained patches that have lost their cost. */
+static bool is_far_beyond_limit(const struct fsm_tenant *t, uint64_t loose)
+{
+	const uint64_t quota = t->max[QUOTA_BYTES], limit = fsm_churn_limit(t);
+
+	return quota && limit && loose / 2 > quota && loose / 2 - quota > limit;
+}
+
+/* Check that the tenant may have the items of op, without a change. The limit
+ * does not apply to a chunk that it has already, so a write can be undone. */
 static int chunks_check(
     struct fsm_ctx *c, const struct cmd_chunks *op, struct cmd_result *r)
 {
 	const uint64_t limit = fsm_churn_limit(&c->tenant);
-	bool has_new = false;
+	bool has_new = false, has_loose = false;
 	uint64_t loose;
 	int err =
 	    fsm_counter_get(c->txn, FSM_COUNT_LOOSE, c->tenant.id, &loose);
@@ -370,6 +379,7 @@ static int chunks_check(
 		err = chunk_index_get(c->txn, c->tenant.id, hash, &has);
 		if (err || len == CMD_CHUNK_GRANT)
 			continue;
+		has_loose |= loose_charge(&has) != 0;
 		if (!op->must_be_indexed) {
 			has_new |=
 			    !is_current(&has, chunk_now_ms(c), op->grace_ms);
@@ -383,6 +393,8 @@ static int chunks_check(
 			err = TALLY_EINVAL; /* it would be charged too little */
 		}
 	}
+	if (!err && has_loose && is_far_beyond_limit(&c->tenant, loose))
+		return refuse(r, QUOTA_CHURN, loose, limit);
 	r->has_number = !has_new;
 	if (err || op->must_be_indexed || !limit || loose < limit ||
 	    loose - limit < limit / 4 * op->margin)

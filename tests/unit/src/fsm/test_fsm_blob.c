@@ -415,6 +415,59 @@ START_TEST(a_patch_that_is_retained_for_long_counts_in_full)
 }
 END_TEST
 
+static int retain(uint8_t id)
+{
+	return use("default", id, 0);
+}
+
+static int patch_again(uint8_t id)
+{
+	return claim_patch(id, 1, 8192);
+}
+
+static int upload_again(uint8_t id)
+{
+	return claim("default", id, BLOB_CHUNK, false);
+}
+
+static int commit_and_delete(uint8_t id)
+{
+	const int err = use("default", id, BLOB_CHUNK);
+
+	if (err)
+		return err;
+	set_chunk("a", id);
+	return run(CMD_DELETE, "a");
+}
+
+/* The collector stores them whole once they are current and their base idle. */
+START_TEST(patches_cannot_be_retained_far_beyond_the_limits)
+{
+	enum { LIMIT = 2 * BLOB_CHUNK, PATCHES = 100 };
+	static int (*const renewals[])(uint8_t) = {
+	    retain, patch_again, upload_again, commit_and_delete};
+	struct cmd limits = tfsm_op(CMD_LIMITS, "");
+
+	limits.limits.max[QUOTA_BYTES] = LIMIT + 1024;
+	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
+	set_churn_limit(LIMIT);
+	set_chunk("current", 200);
+	for (size_t how = 0; how < sizeof(renewals) / sizeof(*renewals);
+	     how++) {
+		for (uint8_t id = 2; id < 2 + PATCHES; id++)
+			ck_assert_int_eq(patch_again(id), 0);
+		for (int round = 0; round < 8; round++) {
+			tfsm_sleep_ms(&f, GRACE_MS * 2 / 5);
+			for (uint8_t id = 2; id < 2 + PATCHES; id++)
+				(void)renewals[how](id);
+			ck_assert_int_eq(retain(200), 0);
+		}
+		ck_assert_uint_le(churn(), 4 * LIMIT + 2 * BLOB_CHUNK);
+		tfsm_sleep_ms(&f, GRACE_MS);
+	}
+}
+END_TEST
+
 /* It has no file, so retaining it would fail after the other chunks' records
  * have been renewed. */
 START_TEST(a_grant_is_no_chunk)
@@ -453,6 +506,7 @@ int main(void)
 	    patches_cost_their_size_and_one_base,
 	    no_series_of_claims_takes_more_than_it_is_charged,
 	    a_patch_that_is_retained_for_long_counts_in_full,
+	    patches_cannot_be_retained_far_beyond_the_limits,
 	    a_grant_is_no_chunk,
 	    a_collection_refuses_chunks_that_were_found_before_it};
 
