@@ -220,8 +220,7 @@ bool request_should_leave_full_node(struct request *r)
 	struct host *h = r->host;
 
 	if (!h->parts.cluster ||
-	    !tally_bytes_eq(http_req_header(r->http, "x-tally-failover"),
-		tally_bytes_str("refuse")))
+	    !http_req_header(r->http, "x-tally-failover").p)
 		return false;
 	if (blob_free_bytes(h->parts.blob) &&
 	    node_view(h->parts.node).disk_free >=

@@ -151,6 +151,16 @@ def test_a_database_at_a_limit_is_readable(sandbox, node, limit, mode, statement
     run("sqlite3", path, mode + statement)
 
 
+@pytest.mark.parametrize("limit", ["bytes", "entries"])
+def test_a_database_is_readable_without_space_for_its_journal(sandbox, node, limit):
+    path = Mount(sandbox, node, "mount").start().path / "blobs/db"
+    run("sqlite3", path, WAL + "CREATE TABLE t(v); INSERT INTO t VALUES (7)")
+    node.tally("limits", f"{limit}=1")
+    query = "SELECT v FROM t"
+    assert "unable to open database file" in run("sqlite3", path, WAL + query, status=14).err
+    assert run("sqlite3", f"file:{path}?immutable=1", query).out == "7\n"
+
+
 def test_a_hot_journal_is_rolled_back_beyond_the_margin(sandbox, node):
     directory = Mount(sandbox, node, "mount").start().path / "blobs"
     create_database(sandbox, sandbox.dir / "local", 9300)

@@ -6,6 +6,7 @@ import hashlib
 import itertools
 import json
 import os
+import re
 import shutil
 import threading
 import time
@@ -181,8 +182,21 @@ def test_an_undo_leaves_a_node_without_space(sandbox, cluster, source, left):
         assert stored(other, name) == old
 
 
-@pytest.mark.parametrize("failover, status", [("refuse", 503), ("serve", 507), (None, 507)])
-def test_only_a_client_with_an_untried_node_is_sent_on(cluster, failover, status):
+@pytest.mark.parametrize("client", ["mount", "cli"])
+def test_a_backup_leaves_a_full_node(sandbox, cluster, client):
+    full = cluster.followers()[0]
+    mount = Mount(sandbox, full, "mount", source=addresses(cluster, full)).start()
+    with filled(full, left=MIB):
+        wait_for(lambda: not free_bytes(full, "blobs"), "a full node")
+        if client == "mount":
+            put(mount.path / "backups/new", b"nightly\n")
+        else:
+            run("tally", "-s", addresses(cluster, full), "backup", "create")
+
+
+@pytest.mark.parametrize("failover, status", [("refuse", 503), ("serve", 503), (None, 507)])
+def test_only_a_client_with_other_nodes_is_sent_on(cluster, failover, status):
+    """Even if they have all refused, as they do during an election or a collection."""
     full, headers = cluster.followers()[0], {"X_Tally_Failover": failover} if failover else {}
     with filled(full):
         full.api.expect(status, "POST", "blob/set?key=sent", b"x", Content_Type=RAW, **headers)
@@ -312,7 +326,7 @@ def test_following_the_alarm_frees_what_the_archive_holds(sandbox):
     node.stop()
     node.env["TALLY_BLOBS_GRACE"] = "1"
     node.start()
-    wait_for(lambda: not list(node.data.glob("blobs/??/*")), "the collection")
+    wait_for(lambda: node.metric("tally_blob_collected_total") == 10, "the collection")
     with filled(node):
         wait_for(lambda: advice(node).endswith("`tally config archive.max_bytes SIZE`"))
         node.tally("config", "archive.max_bytes", "1M")
@@ -345,10 +359,10 @@ def test_a_collection_counts_what_it_removes_beside_a_writer(sandbox, cluster):
     node.api.expect(200, "PUT", "blob/set?key=counted", os.urandom(CHUNK))
     node.tally("delete", "/blobs/counted")
     with filled(full):
-        wait_for(lambda: "blob_disk_full" in node.tally("status", status=None).out)
         (writer := threading.Thread(target=write)).start()
         try:
-            assert json.loads(node.tally("--json", "gc").out)["removed_bytes"] >= CHUNK
+            found = wait_for(lambda: re.search(r"(\d+) bytes\) here", node.tally("gc").out))
+            assert int(found[1]) >= CHUNK
         finally:
             is_collected.set()
             writer.join()

@@ -266,6 +266,9 @@ int handle_backup_new(struct request *r, const struct backup_new_args *a)
 		    c->order.label);
 	if (!err && a->has_tenant)
 		err = set_tenant(c, a->tenant);
+	/* The backup cannot move to another node after it has begun. */
+	if (!err && request_should_leave_full_node(r))
+		err = request_fail(r, TALLY_EFULL, "this node's disk is full");
 	if (!err)
 		err = backups_create(backups_of(r->host), &c->order, &r->msg);
 	if (!err)
