@@ -38,6 +38,8 @@ enum {
 	 * and this much more. Each counts as at least one disk block. */
 	FSM_LOOSE_BYTES_EXTRA = 16 << 20,
 	FSM_LOOSE_CHUNK_MIN = 4096,
+	/* By how many bytes the names of empty blobs may exceed the quota. */
+	FSM_EMPTY_BLOB_MARGIN = 4096,
 	FSM_SESSIONS_MAX = 10000,         /* above: TALLY_ENOLOCK */
 	FSM_LOCKS_SESSION_MAX = 4096,     /* grants and waits per session */
 	FSM_LOCKS_TENANT_MAX = 65536,     /* per tenant, except the operator */

@@ -151,12 +151,17 @@ def test_a_database_at_a_limit_is_readable(sandbox, node, limit, mode, statement
     run("sqlite3", path, mode + statement)
 
 
-@pytest.mark.parametrize("limit", ["bytes", "entries"])
-def test_a_database_is_readable_without_space_for_its_journal(sandbox, node, limit):
-    path = Mount(sandbox, node, "mount").start().path / "blobs/db"
+def test_a_database_is_readable_when_a_log_has_used_up_the_quota(sandbox, node):
+    """WAL mode creates its journal even for a query."""
+    path, query = Mount(sandbox, node, "mount").start().path / "blobs/db", "SELECT v FROM t"
     run("sqlite3", path, WAL + "CREATE TABLE t(v); INSERT INTO t VALUES (7)")
-    node.tally("limits", f"{limit}=1")
-    query = "SELECT v FROM t"
+    node.tally("limits", f"bytes={(limit := path.stat().st_size + 100)}")
+    run("sh", "-c", f"while echo >>{path}.log; do :; done")
+    assert run("sqlite3", path, WAL + query).out.split()[-1] == "7"
+    run("sh", "-c", f"n=0; while touch {path}.{'x' * 200}$n; do n=$((n + 1)); done")
+    used = int(re.search(r"^bytes +(\d+)", node.tally("limits").out, re.M)[1])
+    assert limit < used <= limit + 4096
+    node.tally("limits", "bytes=0", "entries=1")
     assert "unable to open database file" in run("sqlite3", path, WAL + query, status=14).err
     assert run("sqlite3", f"file:{path}?immutable=1", query).out == "7\n"
 

@@ -219,6 +219,22 @@ int fsm_check_growth(
 	return err;
 }
 
+/* Check the charge of a new entry. An empty blob has a margin, because a
+ * database creates its journal even for a query. */
+static int usage_check_new(struct fsm_ctx *c, const struct entry *e,
+    uint64_t charge, struct cmd_result *r)
+{
+	const int err = usage_load(c);
+
+	if (err)
+		return err;
+	if (e->is_blob && !entry_size(e) &&
+	    c->usage.used[QUOTA_BYTES] + charge <=
+		c->tenant.max[QUOTA_BYTES] + FSM_EMPTY_BLOB_MARGIN)
+		charge = 0;
+	return fsm_check_growth(c, charge, 1, r);
+}
+
 /* Check and update usage together, so concurrent writers cannot exceed it. */
 static int usage_charge(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, const struct entry *e, struct cmd_result *r)
@@ -230,7 +246,7 @@ static int usage_charge(struct fsm_ctx *c, struct tally_bytes path,
 					  others * entry_charge(0, &cur->e);
 	const uint64_t is =
 	    entry_charge(path.len, e) + others * entry_charge(0, e);
-	int err = is_new ? fsm_check_growth(c, is, 1, r)
+	int err = is_new ? usage_check_new(c, e, is, r)
 			 : fsm_check_quota(c, was, is, r);
 
 	if (err || (was == is && !is_new)) /* the common case */
