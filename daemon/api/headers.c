@@ -17,6 +17,7 @@ enum header {
 	H_KEY_TENANT, /* read by auth.c */
 	H_OWNER,      /* likewise */
 	H_USER,
+	H_UMASK,
 	H_FENCE,
 	H_JOB_FENCE,
 	H_ABANDONED,
@@ -51,6 +52,7 @@ static const struct {
     [H_OWNER] = {"X-Tally-Owner", 0, NULL},
     [H_USER] = {"X-Tally-User", 0,
 	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and accompanied by an API key"},
+    [H_UMASK] = {"X-Tally-Umask", 0, "an octal number up to 777"},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
     [H_JOB_FENCE] = {"X-Tally-Job-Fence", 0, "the number of a session"},
     [H_ABANDONED] = {"X-Tally-Abandoned", 0, "a number"},
@@ -145,6 +147,9 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 	case H_USER:
 		return http_req_header(r->http, "authorization").p &&
 		       parse_user(v, &h->user);
+	case H_UMASK:
+		return h->has_umask =
+			   args_parse_u64(v, 8, &h->umask) && h->umask <= 0777;
 	case H_FENCE:
 		return parse_fence(v, &h->fence);
 	case H_JOB_FENCE:

@@ -456,6 +456,25 @@ const struct service propose_service = {
 
 /* --- Submission */
 
+uint32_t propose_default_mode(const struct request *r, enum tally_kind kind)
+{
+	const uint32_t mask = r->headers.has_umask ? (uint32_t)r->headers.umask
+						   : TALLY_DEFAULT_UMASK;
+
+	return (kind == TALLY_KIND_DIR ? 0777 : 0666) & ~mask;
+}
+
+/* Return the value of cmd_caller.parent_mode. */
+static uint32_t parent_mode(const struct request *r)
+{
+	/* A set-group-ID directory must not override the choice of root. */
+	if (r->args.common.has_gid &&
+	    !(r->client.caller.flags & CMD_CALLER_OWNS_PARENTS))
+		return 0;
+	/* As in mkdir(1), the owner must be able to fill them. */
+	return propose_default_mode(r, TALLY_KIND_DIR) | S_IWUSR | S_IXUSR;
+}
+
 void propose_set_target(const struct request *r, struct cmd *cmd)
 {
 	const struct common_args *a = &r->args.common;
@@ -591,6 +610,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		cmd->tenant = r->client.tenant;
 		cmd->space = (uint8_t)r->space;
 		cmd->caller = r->client.caller;
+		cmd->caller.parent_mode = parent_mode(r);
 	}
 	if (cmd->space != TALLY_SPACE_CACHE && cmd->space != TALLY_SPACE_EVENTS)
 		propose_set_author(r, &cmd->caller);

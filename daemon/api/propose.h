@@ -7,7 +7,9 @@
 
 #include "daemon/api/request.h"
 
-enum { DEFAULT_FILE_MODE = 0644, DEFAULT_DIR_MODE = 0755 };
+/* Return the mode of a new entry for which the client has given none: 0666, or
+ * 0777 for a directory, less its umask. */
+uint32_t propose_default_mode(const struct request *r, enum tally_kind kind);
 
 extern const struct service propose_service;
 

@@ -40,6 +40,8 @@ struct request_headers {
 	struct cmd_fence fence;
 	uint64_t if_match;   /* revision, if has_if_match */
 	uint64_t if_changed; /* If-None-Match: "REVISION", if has_if_changed */
+	uint64_t umask;      /* if has_umask */
+	bool has_umask;
 	bool has_if_match;
 	bool has_if_changed;
 	bool if_absent;     /* If-None-Match: * */

@@ -110,6 +110,12 @@ static bool on_must_stop(void *arg)
 	       !signals_are_harmless(fuse_req_ctx(arg)->pid);
 }
 
+/* FUSE reports it for a creation, but not for a write to a control file. */
+static bool on_get_umask(void *arg, mode_t *out)
+{
+	return signals_get_umask(fuse_req_ctx(arg)->pid, out);
+}
+
 static void begin(struct ops_call *o, fuse_req_t req)
 {
 	const struct fuse_ctx *ctx = fuse_req_ctx(req);
@@ -124,6 +130,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.interrupted = on_is_interrupted,
 		.signalled = on_is_signalled,
 		.must_stop = on_must_stop,
+		.get_umask = on_get_umask,
 		.arg = req}};
 	remote_make_patient(o->fs->remote, &o->c);
 	o->c.corrections = inode_corrections(o->fs->inodes);

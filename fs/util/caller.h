@@ -14,6 +14,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "base/err.h"
 
@@ -64,6 +65,8 @@ struct caller {
 	bool (*interrupted)(void *arg); /* NULL = never */
 	bool (*signalled)(void *arg);   /* NULL = never */
 	bool (*must_stop)(void *arg);   /* NULL = whenever it is signalled */
+	/* Returns false if the umask is unknown, as does NULL. */
+	bool (*get_umask)(void *arg, mode_t *out);
 	void *arg;
 	/* The connection whose outages it waits out (rpc/remote.h), or NULL. */
 	struct remote *waits_for;

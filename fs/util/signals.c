@@ -10,6 +10,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/env.h"
+
 #define BIT(signal) (UINT64_C(1) << ((signal)-1))
 
 /* These ask a program to give up even if it handles them. SIGALRM is the usual
@@ -59,4 +61,9 @@ bool signals_are_harmless(pid_t thread)
 	is_complete = !ferror(status);
 	(void)fclose(status);
 	return is_complete && !(pending & ~harmless);
+}
+
+bool signals_get_umask(pid_t thread, mode_t *out)
+{
+	return thread && proc_is_ours() && tally_env_umask(thread, out);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The pending signals of a caller, which FUSE does not report.
+ * The pending signals and the umask of a caller, which FUSE does not report.
  */
 #ifndef TALLY_FS_UTIL_SIGNALS_H
 #define TALLY_FS_UTIL_SIGNALS_H
@@ -11,5 +11,7 @@
 /* Return true if /proc shows that no pending signal would kill this thread, or
  * asks it to give up. thread is 0 if it is in another PID namespace. */
 bool signals_are_harmless(pid_t thread);
+/* Get the umask of that thread. Returns false if /proc does not show it. */
+bool signals_get_umask(pid_t thread, mode_t *out);
 
 #endif

@@ -305,7 +305,15 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	};
 	struct remote *waits_for = c->waits_for;
 	int err = call_encode(call, &request, &c->msg);
+	char header[32];
+	mode_t mask;
 
+	if (call->op->kind == OP_WRITE && c->get_umask &&
+	    c->get_umask(c->arg, &mask)) {
+		(void)snprintf(header, sizeof(header),
+		    "X-Tally-Umask: %03o\r\n", (unsigned)mask);
+		request.headers = header;
+	}
 	tally_buf_reset(response);
 	if (!ctl_waits_out_outages(call->op))
 		c->waits_for = NULL;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The standard streams, and the list of TALLY_* environment variables. */
+/* The standard streams, the umask, and the TALLY_* environment variables. */
 #include <config.h>
 
 #include "base/env.h"
@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -69,4 +70,25 @@ void tally_env_reserve_streams(void)
 		if (fcntl(fd, F_GETFD) < 0 && open("/", O_PATH | O_CLOEXEC) < 0)
 			return;
 	}
+}
+
+bool tally_env_umask(pid_t thread, mode_t *out)
+{
+	static const char label[] = "\nUmask:";
+	char path[32] = "/proc/self/status", text[256] = "";
+	const char *line = NULL;
+	int fd;
+
+	if (thread)
+		(void)snprintf(
+		    path, sizeof(path), "/proc/%d/status", (int)thread);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	if (read(fd, text, sizeof(text) - 1) > 0)
+		line = strstr(text, label);
+	(void)close(fd);
+	if (line)
+		*out = (mode_t)strtoul(line + strlen(label), NULL, 8);
+	return line != NULL;
 }

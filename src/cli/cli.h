@@ -344,8 +344,6 @@ int cli_send(struct cli *c, const struct tally_request *settings);
  * response has resolved the point, later requests read the same state.
  * cli_request calls this itself. */
 void cli_put_point(struct cli *c);
-/* The modes of new entries, before the umask. */
-enum { CLI_FILE_MODE = 0644, CLI_DIR_MODE = 0755 };
 /* Return the umask. No other thread may create files meanwhile. */
 mode_t cli_umask(void);
 /* Note the point of the last response, and report once what it has left out.

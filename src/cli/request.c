@@ -139,25 +139,6 @@ mode_t cli_umask(void)
 	return mask;
 }
 
-/* Set the mode of the entries that c->call may create. */
-static void request_put_mode(struct cli *c)
-{
-	const mode_t usual =
-	    c->call.op == op_find("fs_mkdir") ? CLI_DIR_MODE : CLI_FILE_MODE;
-	const mode_t mode = usual & ~cli_umask();
-	char text[8];
-
-	if (c->given[CLI_PERM]) {
-		call_put_text(&c->call, "perm", c->given[CLI_PERM]);
-		call_put_text(&c->call, "strict_perm", "true");
-		return;
-	}
-	if (mode == usual || call_get(&c->call, "perm"))
-		return;
-	(void)snprintf(text, sizeof(text), "%o", mode);
-	call_put_text(&c->call, "perm", text);
-}
-
 /* Apply the options and the environment to c->call and request. */
 static void request_prepare(struct cli *c, struct tally_request *request)
 {
@@ -169,8 +150,11 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	cli_put_point(c);
 	if (tenant && c->tenant)
 		call_put_text(&c->call, tenant->name, c->tenant);
-	if (opts & CLI_BIT(CLI_PERM) && !request->is_preparatory)
-		request_put_mode(c);
+	if (c->given[CLI_PERM] && opts & CLI_BIT(CLI_PERM) &&
+	    !request->is_preparatory) {
+		call_put_text(&c->call, "perm", c->given[CLI_PERM]);
+		call_put_text(&c->call, "strict_perm", "true");
+	}
 	/* libtally adds this argument to GET requests only. */
 	if (c->given[CLI_LOCAL] && opts & CLI_BIT(CLI_LOCAL) &&
 	    !(op->methods & OP_GET))

@@ -11,9 +11,11 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/backoff.h"
+#include "base/env.h"
 #include "base/test_hooks.h"
 
 /* The least time that is left for the response to a repeated write, unless that
@@ -165,6 +167,33 @@ static void client_put_user(
 	tally_buf_printf(b, "X-Tally-User: %" PRIu32 ":%s\r\n", uid, name);
 }
 
+void tally_fix_umask(struct tally *t, unsigned mask)
+{
+	t->umask = mask;
+	t->has_umask = true;
+}
+
+/* The daemon derives the modes of new entries and their parents from this. */
+static void client_put_umask(const struct client_run *r, struct tally_buf *b)
+{
+	const char *headers = r->call->headers;
+	mode_t mask = r->t->umask;
+
+	/* The umask of a mount is not that of its users. */
+	if (r->t->is_mount ||
+	    (headers && strcasestr(headers, "X-Tally-Umask:")))
+		return;
+	if (!r->t->has_umask && !tally_env_umask(0, &mask)) {
+		/* Other threads can only get a stricter mode from this. */
+		tally_shared_lock();
+		mask = umask(0077);
+		(void)umask(mask);
+		tally_shared_unlock();
+	}
+	if (mask != TALLY_DEFAULT_UMASK)
+		tally_buf_printf(b, "X-Tally-Umask: %03o\r\n", (unsigned)mask);
+}
+
 static int client_put_head(struct client_run *r)
 {
 	const struct tally_request *call = r->call;
@@ -208,6 +237,8 @@ static int client_put_head(struct client_run *r)
 		    (unsigned)geteuid(), (unsigned)getegid());
 	if (r->key && !call->is_read)
 		client_put_user(call, b);
+	if (!call->is_read)
+		client_put_umask(r, b);
 	/* Daemons before 0.14.0 refuse this header, and so each request of a
 	 * mount. A shell would not notice if they refused only some writes. */
 	if (r->t->is_mount)

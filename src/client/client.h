@@ -86,6 +86,9 @@ void tally_observe_revision(struct tally *t, uint64_t revision);
  * that began before its detection fail with TALLY_ESTALE, or TALLY_EUNKNOWN if
  * a write may have been applied. Later requests use the new data. */
 uint64_t tally_rollbacks(const struct tally *t);
+/* Send this umask with writes, instead of reading that of the process for each
+ * of them. No request may be in progress. */
+void tally_fix_umask(struct tally *t, unsigned mask);
 /* Read the key file again, if there is one. Any thread. A lock belongs to its
  * API key, so call this before taking the first: a key that has been replaced
  * is about to be revoked. */

@@ -360,6 +360,8 @@ struct tally {
 	unsigned health_ms;  /* CLIENT_HEALTH_MS except in tests */
 	bool outlasts_distrust;
 	bool is_mount;
+	bool has_umask; /* see tally_fix_umask */
+	unsigned umask;
 	_Atomic uint64_t abandoned; /* a mount's X-Tally-Abandoned */
 	bool linearizable;
 	bool cache;

@@ -472,8 +472,12 @@ void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e);
 
 /* Check that op->key is unused, and that its ancestors are directories. */
 int fsm_check_new_name(struct fsm_ctx *c, const struct cmd *op);
-/* Return true if dir, a missing ancestor of a path that the caller may create,
- * is stored with the owner of the new entry. */
+/* Set the mode and is_automatic of a missing ancestor that is to be stored. */
+void fsm_parent_mode(const struct cmd_caller *caller, struct entry *e);
+/* Return true if the missing ancestors of a path that the caller may create are
+ * stored, with the owner of the new entry. */
+bool fsm_stores_parents(const struct cmd_caller *caller, bool inherits_group);
+/* Return true if that includes the ancestor dir. */
 bool fsm_owns_parent(const struct cmd_caller *caller, struct tally_bytes dir);
 /* Store e as a new entry at op->key, with the missing parents that the caller
  * owns. A refusal changes nothing. */

@@ -12,6 +12,9 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
+/* The umask of a request that has no X-Tally-Umask. */
+enum { TALLY_DEFAULT_UMASK = 022 };
+
 enum tally_kind {
 	TALLY_KIND_FILE = 1, /* a value */
 	TALLY_KIND_DIR = 2,

@@ -52,11 +52,11 @@ def create_source(tally, top, modes):
 @pytest.mark.parametrize("umask", [0o002, 0o027, 0o077], ids=oct)
 @pytest.mark.parametrize("command", CREATORS)
 def test_a_new_entry_obeys_the_umask(sandbox, tally, mode_of, name, command, umask):
-    sandbox.write("file", "v", 0o644)
+    sandbox.write("file", "v", 0o666)
     command = command.replace("NAME", name)
     tally(command.replace("/events/", ""), umask)  # a topic has no such name in the CLI
     created = next((word for word in command.split() if word.endswith(name)), name)
-    assert mode_of(created) == (0o755 if "mkdir" in command else 0o644) & ~umask
+    assert mode_of(created) == (0o777 if "mkdir" in command else 0o666) & ~umask
 
 
 def test_the_umask_leaves_an_existing_entry_alone(tally, mode_of, name):

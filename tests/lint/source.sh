@@ -79,7 +79,7 @@ awk '
 	    $0 == "\treturn jobs_group_of(fuse_req_ctx(o->req)->pid);" { next }
 	FILENAME == "fs/util/signals.c" { next }
 	FILENAME == "fs/util/signals.h" || FILENAME == "fs/fuse/ops.c" {
-		if (/signals_are_harmless\(/) next
+		if (/signals_(are_harmless|get_umask)\(/) next
 	}
 	FILENAME !~ /^fs\/lock\/job\.[ch]$/ && /(getpgid|getsid|jobs_group_of)\(/ {
 		print "FAIL: " FILENAME ":" FNR ": do not depend on the process group of a caller"

@@ -66,7 +66,7 @@ static int upload_begin(struct request *r, uint64_t ttl_s, struct upload **out)
 	struct upload *u = arena_alloc(&r->arena, sizeof(*u));
 
 	u->cmd = (struct cmd){.type = CMD_SET,
-	    .mode = DEFAULT_FILE_MODE,
+	    .mode = propose_default_mode(r, TALLY_KIND_FILE),
 	    .ttl_ms = ttl_to_ms(ttl_s)};
 	u->refreshed_ms = tally_clock_mono_ms();
 	tally_buf_init(&u->received, UPLOAD_BUFFER);

@@ -150,7 +150,7 @@ int handle_fs_write(struct request *r, const struct fs_write_args *a)
 	    .flags = a->excl ? CMD_F_CREATE_ONLY : 0,
 	    .value = a->data,
 
-	    .mode = DEFAULT_FILE_MODE,
+	    .mode = propose_default_mode(r, TALLY_KIND_FILE),
 	    .new_ino = a->has_ino_seed ? tally_ino_from_seed(a->ino_seed) : 0};
 
 	/* The value of a blob is a chunk list, which must be verified. */
@@ -207,7 +207,8 @@ int handle_fs_unlink(struct request *r, const struct fs_unlink_args *a)
 
 int handle_fs_mkdir(struct request *r, const struct fs_mkdir_args *a)
 {
-	struct cmd cmd = {.type = CMD_MKDIR, .mode = DEFAULT_DIR_MODE};
+	struct cmd cmd = {
+	    .type = CMD_MKDIR, .mode = propose_default_mode(r, TALLY_KIND_DIR)};
 
 	(void)a;
 	return propose_on_target(r, &cmd, reply_result_attr);
@@ -221,7 +222,7 @@ int handle_fs_mknod(struct request *r, const struct fs_mknod_args *a)
 	struct cmd cmd = {.type = CMD_MKNOD,
 	    .mknod.kind = kinds[a->type],
 	    .mknod.rdev = a->rdev,
-	    .mode = DEFAULT_FILE_MODE};
+	    .mode = propose_default_mode(r, TALLY_KIND_FILE)};
 
 	if (a->rdev && !is_device)
 		return request_reject(r, "rdev", "type=char or type=block");

@@ -122,7 +122,7 @@ static int on_released(struct request *r, const struct cmd_result *result)
 
 int handle_lock_acquire(struct request *r, const struct lock_acquire_args *a)
 {
-	struct cmd cmd = {.mode = DEFAULT_FILE_MODE,
+	struct cmd cmd = {.mode = propose_default_mode(r, TALLY_KIND_FILE),
 	    .lock.session = {.id = a->session,
 		.holder = a->name,
 		.lease_ms = a->session ? 0 : lease_ms(a->ttl)},

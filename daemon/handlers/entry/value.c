@@ -145,26 +145,26 @@ static void expect_value(
 	cmd->old = tally_bytes(hash, CMD_HASH_LEN);
 }
 
-static struct cmd set_command(
-    struct tally_bytes value, uint64_t ttl_s, uint32_t flags)
+static struct cmd set_command(const struct request *r, struct tally_bytes value,
+    uint64_t ttl_s, uint32_t flags)
 {
 	return (struct cmd){.type = CMD_SET,
 	    .flags = flags,
 	    .value = value,
-	    .mode = DEFAULT_FILE_MODE,
+	    .mode = propose_default_mode(r, TALLY_KIND_FILE),
 	    .ttl_ms = ttl_to_ms(ttl_s)};
 }
 
 int handle_set(struct request *r, const struct set_args *a)
 {
-	struct cmd cmd = set_command(a->value, a->ttl, 0);
+	struct cmd cmd = set_command(r, a->value, a->ttl, 0);
 
 	return propose_on_target(r, &cmd, reply_revision);
 }
 
 int handle_setnx(struct request *r, const struct setnx_args *a)
 {
-	struct cmd cmd = set_command(a->value, a->ttl, CMD_F_CREATE_ONLY);
+	struct cmd cmd = set_command(r, a->value, a->ttl, CMD_F_CREATE_ONLY);
 
 	return propose_on_target(r, &cmd, reply_revision);
 }
@@ -179,7 +179,7 @@ int handle_delete(struct request *r, const struct delete_args *a)
 
 int handle_cas(struct request *r, const struct cas_args *a)
 {
-	struct cmd cmd = set_command(a->new_value, a->ttl, CMD_F_MUST_EXIST);
+	struct cmd cmd = set_command(r, a->new_value, a->ttl, CMD_F_MUST_EXIST);
 
 	if (a->has_old_value && a->ignore_newline)
 		cmd.flags |= CMD_F_IGNORE_NEWLINE;
@@ -212,7 +212,7 @@ int handle_bump(struct request *r, const struct bump_args *a)
 {
 	struct cmd cmd = {.type = CMD_BUMP,
 	    .bump.increment = a->value,
-	    .mode = DEFAULT_FILE_MODE,
+	    .mode = propose_default_mode(r, TALLY_KIND_FILE),
 	    .ttl_ms = ttl_to_ms(a->ttl)};
 
 	return propose_on_target(r, &cmd, on_bumped);
@@ -258,7 +258,7 @@ static int add_step(
     struct request *r, const struct txn_step_args *s, struct tally_buf *out)
 {
 	struct cmd cmd = set_command(
-	    s->value, s->ttl, s->op == STEP_SETNX ? CMD_F_CREATE_ONLY : 0);
+	    r, s->value, s->ttl, s->op == STEP_SETNX ? CMD_F_CREATE_ONLY : 0);
 
 	if (s->op == STEP_DELETE || s->op == STEP_GET) {
 		if (s->has_value || s->has_ttl)

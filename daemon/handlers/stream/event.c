@@ -42,7 +42,7 @@ int handle_publish(struct request *r, const struct publish_args *a)
 	const struct conf *conf = r->host->opts.conf;
 	struct cmd cmd = {.type = CMD_PUBLISH,
 	    .flags = a->excl ? CMD_F_CREATE_ONLY : 0,
-	    .mode = DEFAULT_FILE_MODE,
+	    .mode = propose_default_mode(r, TALLY_KIND_FILE),
 	    .ttl_ms = ttl_to_ms(conf->events.max_age_s),
 	    .publish.max_events = conf->events.max_count,
 	    .publish.max_bytes = conf->events.max_bytes};

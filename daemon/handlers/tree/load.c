@@ -111,6 +111,9 @@ static void add_attributes(
 		 record->xattrs, &at, &step.xattr.name, &step.xattr.value);)
 		add_step(l, &step);
 	cmd.type = CMD_SETATTR;
+	/* A directory that inherits its group must pass it on. */
+	cmd.setattr.keeps_setgid =
+	    record->kind == TALLY_KIND_DIR && !(record->has & DUMP_HAS_GID);
 	cmd.setattr.mtime_ns = record->mtime_ns;
 	cmd.setattr.atime_ns = record->atime_ns;
 	if (record->has & DUMP_HAS_MODE && record->kind != TALLY_KIND_SYMLINK)
@@ -168,8 +171,7 @@ static int add_record(
 	const struct client *c = &r->client;
 	struct cmd cmd = {.key = record->key,
 	    .max_size = r->host->opts.conf->max_value_size,
-	    .mode = record->kind == TALLY_KIND_DIR ? DEFAULT_DIR_MODE
-						   : DEFAULT_FILE_MODE};
+	    .mode = propose_default_mode(r, record->kind)};
 	int err = check_record(r, record);
 
 	if (err)
@@ -373,8 +375,7 @@ static int add_item(
     struct request *r, struct load *l, struct dump_record *record)
 {
 	struct entry e = {.kind = record->kind,
-	    .mode = record->kind == TALLY_KIND_DIR ? DEFAULT_DIR_MODE
-						   : DEFAULT_FILE_MODE,
+	    .mode = propose_default_mode(r, record->kind),
 	    .uid = record->has & DUMP_HAS_UID ? (uint32_t)record->uid
 					      : STAGE_NO_OWNER,
 	    .gid = (uint32_t)record->gid,

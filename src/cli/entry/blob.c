@@ -169,8 +169,7 @@ int cli_store(struct cli *c, FILE *in, const struct cli_store_opts *opts)
 
 static int put_descriptor(struct cli *c, int fd, const char *ttl)
 {
-	const struct cli_source from = {
-	    fd, CLI_FILE_MODE, cli_is_private_file(fd)};
+	const struct cli_source from = {fd, 0666, cli_is_private_file(fd)};
 
 	return cli_store_file(c, &from, ttl);
 }

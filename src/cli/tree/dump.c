@@ -237,7 +237,20 @@ struct input {
 	FILE *file;
 	off_t start; /* negative if the file cannot be read twice */
 	uint64_t leases;
+	struct tally *t;
+	struct loader *loader;
 };
+
+/* A dump omits only directories that every user can read, so the umask must not
+ * close them. The keys of other stores have no mode, and obey it. */
+static int on_input_record(const struct dump_record *r, void *arg)
+{
+	const struct input *in = arg;
+
+	if (r->has & DUMP_HAS_MODE)
+		tally_fix_umask(in->t, cli_umask() & TALLY_DEFAULT_UMASK);
+	return loader_add(r, in->loader);
+}
 
 static int read_input(struct cli *c, struct loader *l, void *arg)
 {
@@ -255,7 +268,9 @@ static int read_input(struct cli *c, struct loader *l, void *arg)
 		    "this is not a dump, or the JSON of etcd or Consul; "
 		    "decompress it if it is one, or use `tally import` for a directory or a tar archive");
 	}
-	result = dump_read(in->file, loader_add, l, &in->leases, &msg);
+	in->t = c->t;
+	in->loader = l;
+	result = dump_read(in->file, on_input_record, in, &in->leases, &msg);
 	return result < 0
 		   ? bulk_fail(c, tally_bytes_str(in->name), result, msg.text)
 		   : result;

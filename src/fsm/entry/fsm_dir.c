@@ -2,6 +2,8 @@
 /* Commands for directories, links, special files and attributes. */
 #include <config.h>
 
+#include <sys/stat.h>
+
 #include "fsm/fsm_priv.h"
 
 #include <string.h>
@@ -226,7 +228,8 @@ int fsm_op_setattr(
 	if (mask & (CMD_M_SIZE | CMD_M_UID | CMD_M_GID))
 		fsm_drop_setid(c, &e);
 	if (mask & CMD_M_MODE)
-		e.mode = op->mode & 07777;
+		e.mode = (op->mode & 07777) |
+			 (op->setattr.keeps_setgid ? e.mode & S_ISGID : 0);
 	if (mask & CMD_M_UID)
 		e.uid = op->uid;
 	if (mask & CMD_M_GID)

@@ -3,7 +3,8 @@
  *
  * An implicit directory normally has no record and belongs to root. For an
  * ordinary user it is stored, so that it has an owner, and marked is_automatic,
- * so that it still disappears with its last key. */
+ * so that it still disappears with its last key. So is root's, if a umask or a
+ * set-group-ID directory gives it another mode or group. */
 #include <config.h>
 
 #include <sys/stat.h>
@@ -19,10 +20,26 @@ struct parents {
 	uint64_t bytes; /* what they would add to the tenant's usage */
 };
 
+void fsm_parent_mode(const struct cmd_caller *caller, struct entry *e)
+{
+	e->mode = caller->parent_mode ? caller->parent_mode & 0777
+				      : FSM_IMPLICIT_MODE;
+	/* Dumps and watches rely on it that every user can read a directory
+	 * that disappears by itself. */
+	e->is_automatic = (e->mode & FSM_IMPLICIT_MODE) == FSM_IMPLICIT_MODE;
+}
+
+bool fsm_stores_parents(const struct cmd_caller *caller, bool inherits_group)
+{
+	if (caller->flags & CMD_CALLER_OWNS_PARENTS)
+		return true;
+	if (!caller->parent_mode)
+		return false;
+	return inherits_group || caller->parent_mode != FSM_IMPLICIT_MODE;
+}
+
 bool fsm_owns_parent(const struct cmd_caller *caller, struct tally_bytes dir)
 {
-	if (!(caller->flags & CMD_CALLER_OWNS_PARENTS))
-		return false;
 	/* Unless "DIR/" is within the prefix, other API keys share it. */
 	return dir.len + 1 >= caller->prefix.len;
 }
@@ -33,13 +50,16 @@ static int parents_find(
 	const struct query_scope s = fsm_query_scope(c);
 
 	*out = (struct parents){0};
-	if (!(c->caller.flags & CMD_CALLER_OWNS_PARENTS))
+	if (!fsm_stores_parents(&c->caller, true))
 		return 0;
 	for (;;) {
 		int err;
 
 		out->base_len = path.len = tally_path_parent(path);
 		err = query_stat(c->txn, &s, path, &out->base);
+		if (!err &&
+		    !fsm_stores_parents(&c->caller, out->base.mode & S_ISGID))
+			*out = (struct parents){0};
 		if (err != TALLY_ENOTFOUND)
 			return err;
 		if (!fsm_owns_parent(&c->caller, path))
@@ -84,9 +104,8 @@ static int parents_store(struct fsm_ctx *c, const struct cmd *op,
 		if (path.p[len] != '/' || !fsm_owns_parent(&c->caller, dir))
 			continue;
 		fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
-		e.mode = FSM_IMPLICIT_MODE;
+		fsm_parent_mode(&c->caller, &e);
 		e.expires_at_ms = 0;
-		e.is_automatic = true;
 		parents_inherit(p, &e);
 		err = fsm_store(c, dir, &none, &e, FSM_CHANGE_MKDIR, &unused);
 	}

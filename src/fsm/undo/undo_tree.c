@@ -291,9 +291,11 @@ int undo_tree_target(
 	err = query_stat(p->txn, &s, path, &a);
 	if (err != TALLY_ENOTFOUND)
 		return err ? err : TALLY_ENOTFOUND;
-	*out = (struct entry){.kind = TALLY_KIND_DIR,
-	    .mode = FSM_IMPLICIT_MODE,
-	    .mtime_ns = p->now_ms * NS_PER_MS,
-	    .is_automatic = true};
-	return set_new_owner(p->txn, &s, &p->op, path, out);
+	*out = (struct entry){
+	    .kind = TALLY_KIND_DIR, .mtime_ns = p->now_ms * NS_PER_MS};
+	fsm_parent_mode(&p->op.caller, out);
+	err = set_new_owner(p->txn, &s, &p->op, path, out);
+	if (!err && !fsm_stores_parents(&p->op.caller, out->mode & S_ISGID))
+		return TALLY_ENOTFOUND;
+	return err;
 }

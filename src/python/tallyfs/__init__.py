@@ -1340,8 +1340,6 @@ class _Operations:
         if isinstance(arguments.get("perm"), int):
             arguments["perm"] = f"{arguments['perm']:o}"
         if method != "DELETE" and _CREATING.fullmatch(route) and not arguments.get("setattr"):
-            usual = 0o755 if route == "fs/mkdir" else 0o644
-            mode = usual & ~_umask()
             if arguments.get("perm") is not None:  # or an existing entry would ignore it
                 arguments.setdefault("strict_perm", True)
             elif mode != usual:
@@ -1355,6 +1353,8 @@ class _Operations:
                 raise ValueError("id must be a string that is not empty")
         target = route if route.startswith("/") else _API + route
         headers = _header("Idempotency-Key", key) + _header("X-Tally-Fence", self._fence)
+        if (mask := _umask()) != 0o022:
+            headers += f"X-Tally-Umask: {mask:03o}\r\n"
         if body is not None:
             headers += "Content-Type: application/octet-stream\r\n"
         if body is None and any(isinstance(v, (list, dict, bytes)) for v in arguments.values()):

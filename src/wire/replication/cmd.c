@@ -72,6 +72,7 @@ static const struct field cmd_shared[] = {
 	SHARED(default_ttl_ms, CMD_T_ATTRS), SHARED(max_size, CMD_T_ATTRS),
 	SHARED(value, CMD_T_CONTENTS), SHARED(new_ino, CMD_T_CONTENTS),
 	F(fence.job), F(fence.abandoned), F(chunk_epoch),
+	F(caller.parent_mode),
 };
 
 #define TARGET F16(to.key), F(to.at), F(to.parent)
@@ -97,7 +98,7 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	[CMD_RENAME] = {TARGET, F(to.no_replace), F(to.is_exchange)},
 	[CMD_LINK] = {TARGET},
 	[CMD_SETATTR] = {F(setattr.mask), F(setattr.size), F(setattr.mtime_ns),
-	    F(setattr.atime_ns)},
+	    F(setattr.atime_ns), F(setattr.keeps_setgid)},
 	[CMD_SETXATTR] = {F16(xattr.name), F(xattr.value), F(xattr.create_only),
 	    F(xattr.replace_only), F(xattr.removes)},
 	[CMD_COMPARE] = {F(compare.must_be_missing)},

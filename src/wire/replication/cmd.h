@@ -116,6 +116,10 @@ struct cmd_caller {
 	uint32_t flags;
 	uint32_t uid;
 	uint32_t gid;
+	/* The mode of the missing parents of a new entry, which then inherits
+	 * the group of a set-group-ID directory. With 0 the mode is 0755, and
+	 * only CMD_CALLER_OWNS_PARENTS inherits. */
+	uint32_t parent_mode;
 	struct tally_bytes groups; /* supplementary groups, le32 each */
 	struct tally_bytes prefix; /* of the API key; empty = any path */
 	struct tally_bytes key_id; /* of the API key, which must be valid */

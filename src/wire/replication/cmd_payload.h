@@ -75,6 +75,7 @@ struct cmd_setattr {
 	uint64_t size;
 	int64_t mtime_ns;
 	int64_t atime_ns;
+	bool keeps_setgid; /* CMD_M_MODE does not clear that bit */
 };
 
 struct cmd_xattr {

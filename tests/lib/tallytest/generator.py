@@ -328,6 +328,7 @@ class Generator:
             "X-Tally-Fence": lambda: self.numbers(":", "session", "ino", "fence"),
             "X-Tally-Job-Fence": lambda: str(self.number("session")),
             "X-Tally-Abandoned": lambda: self.random.choice("012"),
+            "X-Tally-Umask": lambda: self.random.choice(("002", "027", "077")),
             "If-Match": lambda: str(self.number("revision")),
             "If-None-Match": lambda: self.random.choice(("*", str(self.number("revision")))),
             "Idempotency-Key": lambda: self.random.choice("ijk"),

@@ -78,7 +78,8 @@ static void fill_entry_payload(struct cmd *c)
 		c->to = to;
 		break;
 	case CMD_SETATTR:
-		c->setattr = (struct cmd_setattr){CMD_M_ALL, 51, -52, 53};
+		c->setattr =
+		    (struct cmd_setattr){CMD_M_ALL, 51, -52, 53, false};
 		break;
 	case CMD_SETXATTR:
 		c->xattr = (struct cmd_xattr){
