@@ -396,6 +396,7 @@ libcli_a_SOURCES = \
 	src/cli/offline/recover.c \
 	src/cli/offline/salvage.c \
 	src/cli/options.c \
+	src/cli/paths.c \
 	src/cli/print.c \
 	src/cli/request.c \
 	src/cli/table.c \

@@ -72,12 +72,13 @@ int ops_job_query(struct ops_call *o, const char *name, struct tally_buf *out)
 {
 	const char *begun = after_prefix(name, TALLY_MOUNT_JOB_BEGIN);
 	const char *lock = begun ? begun : name + strlen(TALLY_MOUNT_JOB_END);
-	char *dot;
+	char tenant[TALLY_TENANT_MAX + 1], *dot;
 	const uint64_t session = strtoull(lock, &dot, 10);
 
 	if (*dot != '.' || !session || session > INT64_MAX)
 		return TALLY_EINVAL;
-	if (o->fs->is_read_only || !remote_is_tenant(o->fs->remote, dot + 1))
+	remote_tenant_name(o->fs->remote, tenant);
+	if (o->fs->is_read_only || strcmp(tenant, dot + 1) != 0)
 		return 0;
 	o->c.fence.job = session;
 	o->c.fence.job_uid = o->c.uid;

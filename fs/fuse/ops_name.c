@@ -27,6 +27,7 @@
 #include "fs/core/kernel_attr.h"
 #include "fs/core/trimmer.h"
 #include "fs/supervisor/supervisor.h"
+#include "fs/util/tree.h"
 
 static double seconds(unsigned ms)
 {
@@ -513,6 +514,8 @@ static int query_xattr(struct ops_call *o, fuse_ino_t id, struct xattr_query *q)
 		remote_cluster_id(o->fs->remote, &q->value);
 		return q->value.err;
 	}
+	if (q->name && strcmp(q->name, TALLY_MOUNT_PATH) == 0)
+		return query_path(o, id, &q->value);
 	return ops_run(o, id, OPS_BY_ANY, do_getxattr, q);
 }
 

@@ -1112,12 +1112,9 @@ void remote_cluster_id(struct remote *r, struct tally_buf *out)
 	tally_buf_str(out, id);
 }
 
-bool remote_is_tenant(struct remote *r, const char *name)
+void remote_tenant_name(struct remote *r, char out[TALLY_TENANT_MAX + 1])
 {
-	char own[TALLY_TENANT_MAX + 1];
-
-	tally_tenant_name(r->t, own, sizeof(own));
-	return strcmp(own, name) == 0;
+	tally_tenant_name(r->t, out, TALLY_TENANT_MAX + 1);
 }
 
 uint64_t remote_rollbacks(struct remote *r)

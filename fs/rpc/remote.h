@@ -27,6 +27,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "fs/util/caller.h"
+#include "wire/path.h"
 
 enum {
 	REMOTE_AWAY_MS = 10000,   /* the default deadline */
@@ -165,8 +166,8 @@ uint64_t remote_seen_revision(struct remote *r);
 uint64_t remote_rollbacks(struct remote *r);
 /* See tally_refresh_key(). */
 void remote_refresh_key(struct remote *r);
-/* Whether name is the result of tally_tenant_name(). */
-bool remote_is_tenant(struct remote *r, const char *name);
+/* Get the result of tally_tenant_name(). */
+void remote_tenant_name(struct remote *r, char out[TALLY_TENANT_MAX + 1]);
 /* Append the result of tally_cluster_id() to out. */
 void remote_cluster_id(struct remote *r, struct tally_buf *out);
 /* The bytes of content that a commit may carry;

@@ -56,6 +56,10 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
  * mount that reaches no node pass it before its next read. */
 #define TALLY_MOUNT_CLUSTER "system.tally.cluster"
 #define TALLY_MOUNT_BARRIER "system.tally.barrier"
+/* "CLUSTER TENANT PATH", where PATH is the file's place in a whole mount, such
+ * as /keys/a, and empty for the top. ESTALE if it has lost the name by which
+ * the mount knows it. */
+#define TALLY_MOUNT_PATH "system.tally.path"
 /* These are followed by the SESSION.TENANT of a lock. The first fences the
  * reader's process group. The second ends that, and stores what the group has
  * left in buffers. The value is empty, or TALLY_MOUNT_JOB_UNFENCED if the mount

@@ -558,6 +558,78 @@ static bool args_takes_name(const struct cli *c)
 	return false;
 }
 
+/* A path is a local file to cp, unless that cannot be meant. */
+static bool args_copies_entry(const struct cli *c, unsigned i)
+{
+	/* The other operand may have been resolved already. */
+	const bool are_both_paths = c->mount.word || cli_is_local(c->args[!i]);
+	const bool is_past = i == 0 && c->given[CLI_AT];
+
+	if (!cli_is_local(c->args[i]) || !(are_both_paths || is_past))
+		return false;
+	return cli_is_in_store(c->args[i]);
+}
+
+/* Return true if operand i, should it be a path, names an entry or a topic. */
+static bool args_is_name(const struct cli *c, unsigned i)
+{
+	const char *kinds = c->cmd->complete ? c->cmd->complete : "";
+	const struct op *op = c->call.op;
+	const struct op_arg *arg = NULL;
+
+	if (c->cmd->run == cli_copy)
+		return c->n_args == 2 && args_copies_entry(c, i);
+	/* Without these options, the first operand is the source. */
+	if (c->cmd->run == cli_restore)
+		return i || c->given[CLI_AT] || c->given[CLI_FROM_FILE];
+	if (c->cmd->run == cli_revert)
+		return true;
+	if (op && op->space == TALLY_SPACE_EVENTS)
+		return i == 0;
+	if (*kinds || c->cmd->operands)
+		return i < strlen(kinds) && strchr("kn", kinds[i]);
+	for (unsigned n = 0; n <= i; n++)
+		if (!(arg = call_next_operand(&c->call, arg)))
+			return false;
+	return call_is_name(op, arg);
+}
+
+/* Replace each local path that stands for an entry with that entry's name. */
+static int args_resolve_paths(struct cli *c, struct tally_errmsg *msg)
+{
+	const char *kinds = c->cmd->complete ? c->cmd->complete : "";
+
+	/* The former option of restore takes a path as its operand does. */
+	if (c->former & CLI_BIT(CLI_PREFIX) &&
+	    cli_is_local(c->given[CLI_PREFIX]) &&
+	    c->n_args < c->cmd->max_args) {
+		c->args[c->n_args++] = c->given[CLI_PREFIX];
+		c->given[CLI_PREFIX] = NULL;
+	}
+	for (unsigned i = 0; i < c->n_args; i++) {
+		if (!args_is_name(c, i))
+			continue;
+		if (!cli_is_local(c->args[i])) {
+			if (*c->args[i] != '/')
+				c->relative = c->args[i];
+			continue;
+		}
+		if (!cli_resolve_path(c, &c->args[i], msg))
+			continue;
+		if (strchr(kinds, 'f') && c->n_args == 2 &&
+		    !cli_is_local(c->args[!i]))
+			tally_fail_prefix(msg,
+			    "either write `tally %s %s %s`, or correct the name",
+			    c->cmd->name, c->args[1], c->args[0]);
+		return TALLY_EINVAL;
+	}
+	if (c->mount.word && c->given[CLI_DATA_DIR])
+		return tally_fail(msg, TALLY_EINVAL,
+		    "with --data-dir, write %s instead of a path in a mount",
+		    c->resolved[0]);
+	return 0;
+}
+
 /* Store the operands in the operation's arguments. */
 static int args_bind(struct cli *c, struct tally_errmsg *msg)
 {
@@ -601,15 +673,9 @@ static int args_check(struct cli *c, struct tally_errmsg *msg)
 	if (c->n_args < c->cmd->min_args)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "an operand is missing; expected %s", c->cmd->operands);
-	if (!kinds[at] ||
-	    !cli_take_name(c, at < c->n_args ? c->args[at] : "", msg))
+	if (!kinds[at])
 		return 0;
-	if (strchr(kinds, 'f') && c->n_args == 2 && cli_is_local(c->args[at]) &&
-	    !cli_is_local(c->args[!at]))
-		tally_fail_prefix(msg,
-		    "either write `tally %s %s %s`, or correct the name",
-		    c->cmd->name, c->args[1], c->args[0]);
-	return TALLY_EINVAL;
+	return cli_take_name(c, at < c->n_args ? c->args[at] : "", msg);
 }
 
 /* After an error, the word that makes it a plug-in may not have been parsed. */
@@ -648,6 +714,8 @@ int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "'%s' takes no name of an entry, so it cannot follow blob or cache",
 		    c->cmd->name);
+	if ((err = args_resolve_paths(c, msg)))
+		return err;
 	err = c->cmd->operands ? args_check(c, msg) : args_bind(c, msg);
 	if (!err && c->given[CLI_AT] && c->space == TALLY_SPACE_CACHE)
 		return tally_fail(msg, TALLY_EINVAL,

@@ -138,12 +138,42 @@ static bool names_entry(const struct cli *c)
 	return c->t && c->space && c->path && *c->path && !c->given[CLI_JSON];
 }
 
-/* Append a pointer to another namespace that has the path that c names. */
+/* Return true if c->relative was probably meant as a path in the current
+ * directory. A file that was removed there has only its history. */
+static bool is_meant_here(const struct cli *c)
+{
+	char *name = c->relative ? cli_find_here(c->relative) : NULL;
+	struct tally_bytes path;
+	enum tally_space space;
+	struct stat st;
+	bool is_meant = false;
+
+	if (!name ||
+	    tally_name_parse(tally_bytes_str(name), 0, &space, &path, NULL))
+		goto out;
+	if (space == c->space &&
+	    tally_bytes_eq(path, tally_path_trim(tally_bytes_str(c->path))))
+		goto out;
+	is_meant = lstat(c->relative, &st) == 0 ||
+		   exists_in(c, space, (const char *)path.p);
+out:
+	free(name);
+	return is_meant;
+}
+
+/* Append a pointer to a file in the current directory, or to another namespace,
+ * that has the path that c names. */
 static void put_other_name(const struct cli *c, struct tally_buf *out)
 {
 	static const enum tally_space spaces[] = {
 	    TALLY_SPACE_KEYS, TALLY_SPACE_BLOBS, TALLY_SPACE_CACHE};
 
+	if (names_entry(c) && is_meant_here(c)) {
+		tally_buf_str(
+		    out, "; for the file in the current directory, write ./");
+		cli_escape(tally_bytes_str(c->relative), out);
+		return;
+	}
 	for (size_t i = 0;
 	     names_entry(c) && i < sizeof(spaces) / sizeof(*spaces); i++) {
 		if (spaces[i] == c->space || !exists_in(c, spaces[i], c->path))
@@ -515,7 +545,11 @@ int cli_open(struct cli *c)
 		return cli_fail(c,
 		    c->given[CLI_KEY] ? "--api-key-file" : "TALLY_KEY", err,
 		    msg.text);
-	return err ? cli_misuse(c, NULL, msg.text) : CLI_DONE;
+	if (err)
+		return cli_misuse(c, NULL, msg.text);
+	tally_fix_umask(c->t, cli_umask());
+	/* The tenant depends on the operation. */
+	return c->mount.word && c->call.op ? cli_check_mount(c) : CLI_DONE;
 }
 
 int cli_reopen(struct cli *c, const char *op_name)
@@ -652,5 +686,7 @@ void cli_fini(struct cli *c)
 	cJSON_Delete(c->json);
 	tally_buf_fini(&c->input);
 	free(c->repeated);
+	while (c->n_resolved)
+		free(c->resolved[--c->n_resolved]);
 	*c = (struct cli){0};
 }

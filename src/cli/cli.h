@@ -23,6 +23,7 @@
 #include "base/json_writer.h"
 #include "client/call.h"
 #include "client/settings.h"
+#include "wire/path.h"
 
 /* Exit statuses, as documented in tally(1). */
 enum cli_exit {
@@ -151,6 +152,13 @@ struct cli_cmd {
 
 enum { CLI_ARGS_MAX = 16, CLI_ID_LEN = 33, CLI_NAME_MAX = 512 };
 
+/* The mount that a local path is in. */
+struct cli_mount {
+	const char *word; /* that path, as it was typed */
+	char cluster[TALLY_CLUSTER_ID_MAX];
+	char tenant[TALLY_TENANT_MAX + 1];
+};
+
 struct cli {
 	const struct cli_cmd
 	    *cmd;          /* NULL: only help or the version is wanted */
@@ -177,7 +185,13 @@ struct cli {
 	const char *path;
 	char name[CLI_NAME_MAX]; /* the same, as it is printed */
 	const char *file;        /* FILE of `tally blob get|put`; may be NULL */
-	const char *subject; /* what error messages are about; may be NULL */
+	const char *subject;  /* what error messages are about; may be NULL */
+	const char *relative; /* the last relative name, or NULL */
+	/* The names that have replaced local paths, and the mount of those.
+	 * mount.word is NULL if there are none. */
+	char *resolved[CLI_ARGS_MAX + 1];
+	unsigned n_resolved;
+	struct cli_mount mount;
 
 	struct tally_settings settings; /* set by cli_open */
 	bool ignores_default_tenant;    /* that of settings */
@@ -259,6 +273,20 @@ enum cli_opt_id cli_find_option(const struct cli *c, const char *word);
 void cli_call_init(struct call *call, const struct cli_cmd *cmd);
 /* Parse a string of decimal digits. */
 bool cli_to_number(const char *text, uint64_t *out);
+
+/* --- paths.c; these wait for any mount that a path leads through */
+
+/* Replace *word, a local path, with the name or the topic that it stands for,
+ * which belongs to c. Returns 0, or TALLY_EINVAL with msg. */
+int cli_resolve_path(struct cli *c, const char **word,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Refuse c->mount unless it has the cluster and the tenant of c->t. */
+int cli_check_mount(struct cli *c);
+/* Return true if a local path is in a namespace of a mount. */
+bool cli_is_in_store(const char *word);
+/* Return the full name of ./WORD, or NULL if that is not in a namespace of a
+ * mount. The caller frees it. */
+char *cli_find_here(const char *word);
 
 /* --- help.c, complete.c */
 

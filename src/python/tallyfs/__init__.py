@@ -1342,8 +1342,6 @@ class _Operations:
         if method != "DELETE" and _CREATING.fullmatch(route) and not arguments.get("setattr"):
             if arguments.get("perm") is not None:  # or an existing entry would ignore it
                 arguments.setdefault("strict_perm", True)
-            elif mode != usual:
-                arguments["perm"] = f"{mode:o}"
         key = None
         if _DEDUPLICATED.fullmatch(route):
             key = arguments.pop("id", None)
