@@ -182,8 +182,7 @@ static int options_source(struct options *o)
 	struct tally_buf b = tally_buf(SIZE_MAX);
 
 	for (char *s = list; s; s = save) {
-		bool is_url =
-		    strncmp(s, "http:", 5) == 0 || strncmp(s, "https:", 6) == 0;
+		bool is_url = false;
 		char *path = NULL;
 
 		save = strchr(s, ',');
@@ -191,7 +190,7 @@ static int options_source(struct options *o)
 			*save++ = 0;
 		if (strncmp(s, "unix:", 5) == 0)
 			s += 5;
-		else if (after_http && !strchr(s, '/'))
+		else if (tally_is_address(s) || (after_http && !strchr(s, '/')))
 			is_url = true;
 		if (!is_url && *s)
 			path = tally_absolute_path(s);

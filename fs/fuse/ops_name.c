@@ -504,6 +504,46 @@ static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 	return n->ops->getxattr(o->fs, &o->c, n, q->name, &q->value);
 }
 
+/* Append the place of an entry. Without the feed, only the daemon can tell
+ * that another host has moved a working directory. */
+static int put_entry_path(
+    struct ops_call *o, struct inode *n, struct tally_buf *out)
+{
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = inode_address(o->fs->inodes, n, NULL, INODE_BY_PATH, &at);
+
+	if (!err && !n->row && inode_is_addressable(n->ino)) {
+		at.ino = n->ino;
+		err = remote_stat(o->fs->remote, &o->c, &at, &attr);
+	}
+	if (err)
+		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
+	tally_buf_printf(out, "/%s%s%s", at.space ? at.space : "keys",
+	    *at.path ? "/" : "", at.path);
+	return out->err;
+}
+
+static int query_path(struct ops_call *o, fuse_ino_t id, struct tally_buf *out)
+{
+	char tenant[TALLY_TENANT_MAX + 1];
+	struct inode *n;
+	const int err = ops_inode(o, id, &n);
+
+	if (err)
+		return err;
+	remote_cluster_id(o->fs->remote, out);
+	remote_tenant_name(o->fs->remote, tenant);
+	tally_buf_printf(out, " %s ", tenant);
+	if (n->space != SPACE_VIRTUAL)
+		return put_entry_path(o, n, out);
+	if (n->row->kind == TREE_TOPIC)
+		tally_buf_printf(out, "/events/%s", n->name);
+	else if (*n->row->path)
+		tally_buf_printf(out, "/%s", n->row->path);
+	return out->err;
+}
+
 static int query_xattr(struct ops_call *o, fuse_ino_t id, struct xattr_query *q)
 {
 	if (q->name && ops_job_is_query(q->name))

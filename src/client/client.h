@@ -99,6 +99,9 @@ void tally_tenant_name(const struct tally *t, char *out, size_t size);
 /* Get the ID of the client's cluster, or "" before its first response. */
 void tally_cluster_id(const struct tally *t, char out[TALLY_CLUSTER_ID_MAX]);
 
+/* Return true if an entry of a source list has a colon before any slash, as a
+ * URL or HOST:PORT does. The plain path of a socket must not. */
+bool tally_is_address(const char *source);
 /* Return path such that chdir(2) does not affect it. The caller frees it. */
 char *tally_absolute_path(const char *path);
 

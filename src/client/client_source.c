@@ -124,6 +124,11 @@ static int source_parse_host(
 	return 0;
 }
 
+bool tally_is_address(const char *source)
+{
+	return source[strcspn(source, ":/")] == ':';
+}
+
 /* Refuse an address without showing it. */
 static int source_fail_secret(struct tally_errmsg *msg)
 {
@@ -141,9 +146,7 @@ static int source_parse(struct tally_source *s, const char *p, size_t len,
 	    before && before->host && len && !memchr(p, '/', len);
 
 	s->text = tally_memdup(p, len);
-	/* Unlike the path of a socket, a URL has a colon before any slash. */
-	if (strpbrk(s->text, "@?") &&
-	    (is_bare || s->text[strcspn(s->text, ":/")] == ':'))
+	if (strpbrk(s->text, "@?") && (is_bare || tally_is_address(s->text)))
 		return source_fail_secret(msg);
 	if (is_bare) {
 		s->is_tls = before->is_tls;
@@ -151,6 +154,11 @@ static int source_parse(struct tally_source *s, const char *p, size_t len,
 	}
 	if (source_begins(p, len, "http:") || source_begins(p, len, "https:"))
 		return source_parse_host(s, p, len, msg);
+	/* A guess could send the API key in clear text. */
+	if (tally_is_address(s->text) && !source_begins(p, len, "unix:"))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "%s: expected http://HOST:PORT or https://HOST:PORT, or the path of a socket",
+		    s->text);
 	return source_parse_path(s, p, len, msg);
 }
 

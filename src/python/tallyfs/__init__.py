@@ -460,6 +460,9 @@ def _parse_nodes(text: str) -> list[_Node]:
                              "store the key in a file, and name that file")
         if word.startswith(("http:", "https:")):
             nodes.append(_parse_url(word))
+        elif re.match("(?!unix:)[^/]*:", word):  # a guess could send the API key in clear text
+            raise ValueError("expected http://HOST:PORT or https://HOST:PORT, "
+                             "or the path of a socket")
         else:
             nodes.append(_Node(word.removeprefix("unix:")))
     return nodes
