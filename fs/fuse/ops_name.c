@@ -631,9 +631,22 @@ static void change_xattr(
 	ops_done(&o, x->removes ? "removexattr" : "setxattr", x->name, err);
 }
 
+/* Return true for an attribute that a mirror or an export has put on a local
+ * file. It means nothing for a copy, and the mount marks its links itself. */
+static bool is_local_mark(const char *name)
+{
+	return is_store_mark(name) ||
+	       strcmp(name, TALLY_FILE_MIRROR_MARK) == 0 ||
+	       strcmp(name, TALLY_FILE_MIRROR_CLAIM) == 0;
+}
+
 static void ops_setxattr(fuse_req_t req, fuse_ino_t id, const char *name,
     const char *value, size_t size, int flags)
 {
+	if (is_local_mark(name)) {
+		(void)fuse_reply_err(req, 0);
+		return;
+	}
 	change_xattr(req, id,
 	    &(struct remote_setxattr){.name = name,
 		.value = tally_bytes(value, size),

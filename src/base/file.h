@@ -44,7 +44,8 @@ bool tally_file_is_trusted(int dir_fd, const struct stat *entry);
 
 enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 
-/* The extended attribute of a link that a mirror has installed. */
+/* The extended attributes of a file and a link that a mirror has installed. */
+#define TALLY_FILE_MIRROR_CLAIM "user.tally.mirror"
 #define TALLY_FILE_MIRROR_MARK "trusted.tally.mirror"
 
 /* The extended attribute of a link or FIFO that is exported, or on a mount. */

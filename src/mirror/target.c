@@ -45,7 +45,7 @@ enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536, UNMANAGED_MANY = 100 };
 /* Links, and tmpfs before Linux 6.6, allow only the second, which requires
  * root. */
 static const char *const claim_names[] = {
-    "user.tally.mirror", TALLY_FILE_MIRROR_MARK};
+    TALLY_FILE_MIRROR_CLAIM, TALLY_FILE_MIRROR_MARK};
 
 /* --- Opening */
 
