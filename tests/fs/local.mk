@@ -87,6 +87,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_restart.py \
 	tests/fs/test_rules.py \
 	tests/fs/test_service.py \
+	tests/fs/test_shell_paths.py \
 	tests/fs/test_signals.py \
 	tests/fs/test_size.py \
 	tests/fs/test_space.py \
