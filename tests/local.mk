@@ -99,6 +99,7 @@ dist_check_SCRIPTS += \
 	tests/integ/lag.sh \
 	tests/integ/libraries.sh \
 	tests/integ/libtally_install.sh \
+	tests/integ/test_listings.py \
 	tests/integ/test_local_files.py \
 	tests/integ/test_locks.py \
 	tests/integ/test_lock_command.py \

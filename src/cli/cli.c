@@ -80,6 +80,8 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 		return "; use list to see its entries";
 	if (err == TALLY_ENOTFOUND && c->path && strchr(c->path, '*'))
 		return "; wildcards are not expanded, so name the directory";
+	if (err == TALLY_ENOTFOUND && c->path && strchr(c->path, '\\'))
+		return "; if a listing has escaped this name, write it as $'NAME' in the shell";
 	if (err == TALLY_ENOTFOUND && may_have_meant_file(c))
 		return "; for a file, use --from FILE";
 	if (strstr(text, "consistency=local"))
@@ -656,6 +658,7 @@ static int cli_run_command(struct cli *c)
 		status = cli_redirect_input(c);
 	if (!status && c->call.op) {
 		cli_warn_of_zones(c);
+		cli_warn_of_since(c);
 		status = cli_substitute_input(c);
 	}
 	return status ? status : c->cmd->run(c);

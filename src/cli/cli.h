@@ -391,6 +391,11 @@ void cli_wait_begin(struct cli *c);
  * the wait has lasted limit_ms. */
 bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms);
 
+/* --- history.c */
+
+/* Warn if the argument "since" of c->call is the listed time of an edit. */
+void cli_warn_of_since(const struct cli *c);
+
 /* --- backup.c */
 
 /* Return the ID or label in word, which may be written as a point is. */

@@ -303,6 +303,23 @@ static void add_match(struct key_matches *m, const cJSON *key)
 	    cli_field(key, "state"), cli_field(key, "created"));
 }
 
+/* Return true if name is that of key, as it was given or as it is listed. */
+static bool has_name(const cJSON *key, const char *name)
+{
+	const struct tally_bytes wanted = tally_bytes_str(name);
+	struct tally_buf given = tally_buf(SIZE_MAX),
+			 listed = tally_buf(SIZE_MAX);
+	bool is_equal;
+
+	(void)cli_json_member(key, "key_name", &given);
+	cli_escape(tally_buf_bytes(&given), &listed);
+	is_equal = tally_bytes_eq(wanted, tally_buf_bytes(&given)) ||
+		   tally_bytes_eq(wanted, tally_buf_bytes(&listed));
+	tally_buf_fini(&given);
+	tally_buf_fini(&listed);
+	return is_equal;
+}
+
 /* Add the API keys of this name to m. state is NULL for those not revoked. */
 static int match_keys(
     struct cli *c, const char *name, const char *state, struct key_matches *m)
@@ -321,8 +338,7 @@ static int match_keys(
 		keys = status ? NULL : cJSON_GetObjectItem(cli_json(c), "keys");
 		cJSON_ArrayForEach(key, keys)
 		{
-			if (cli_field_is(key, "key_name", name) &&
-			    is_of_given_tenant(c, key))
+			if (has_name(key, name) && is_of_given_tenant(c, key))
 				add_match(m, key);
 		}
 		offset += KEYS_PAGE;
