@@ -211,6 +211,7 @@ create_client() {
 	create_machine 9 ops
 	configure_apt ops
 	documented ops install-client
+	on ops python3 -c 'import tallyfs'
 	on ops apt-get install openssh-client
 	allow_ssh ops
 }
