@@ -177,6 +177,8 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/history/undo.h \
 	daemon/handlers/history/undo_job.c \
 	daemon/handlers/cluster/secret.c \
+	daemon/handlers/stream/redaction.c \
+	daemon/handlers/stream/redaction.h \
 	daemon/handlers/stream/stream.c \
 	daemon/handlers/stream/stream.h \
 	daemon/handlers/stream/subscribe.c \

@@ -4,6 +4,7 @@
 #include "fs/core/attr_cache.h"
 
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "fs/core/content_cache.h"
 #include "fs/core/handle.h"
@@ -68,6 +69,15 @@ void attr_to_stat(
 	    &out->st_atim, attr->has_atime ? attr->atime_ns : attr->mtime_ns);
 }
 
+/* Return the permission bits that apply to a user in one group. */
+static unsigned rights_of(
+    const struct tally_attr *attr, uint32_t uid, uint32_t gid)
+{
+	if (attr->uid == uid)
+		return attr->mode >> 6 & 7;
+	return attr->mode >> (attr->gid == gid ? 3 : 0) & 7;
+}
+
 bool attr_key_may_write(const struct fs *fs, struct inode *n)
 {
 	struct tally_attr attr;
@@ -77,9 +87,19 @@ bool attr_key_may_write(const struct fs *fs, struct inode *n)
 	    !remote_key_owner(fs->remote, &uid, &gid))
 		return true;
 	attr_cache_last(n, &attr);
-	if (attr.uid == uid)
-		return attr.mode & S_IWUSR;
-	return attr.mode & (attr.gid == gid ? S_IWGRP : S_IWOTH);
+	return rights_of(&attr, uid, gid) & W_OK;
+}
+
+bool attr_may_be_denied(
+    const struct fs *fs, const struct tally_attr *attr, unsigned want)
+{
+	uint32_t uid, gid;
+
+	if (remote_key_owner(fs->remote, &uid, &gid))
+		return want & ~rights_of(attr, uid, gid);
+	/* The user who runs the mount may be in any group. */
+	return fs->uid && want & ~rights_of(attr, fs->uid, attr->gid) &&
+	       want & ~rights_of(attr, fs->uid, ~attr->gid);
 }
 
 bool attr_is_same_version(
@@ -234,6 +254,45 @@ static bool is_watched(const struct fs *fs, const struct inode *n)
 	return invalidation_map_is_on(fs->cache[n->space]);
 }
 
+struct inode *attr_cache_find_unverified(
+    struct fs *fs, struct inode *n, struct tally_bytes path)
+{
+	struct invalidation_map *map = fs->cache[n->space];
+
+	if (!map || !invalidation_map_latest_tree(map))
+		return NULL;
+	n = inode_ref(fs->inodes, n);
+	while (!n->row) {
+		struct inode *parent;
+
+		if (n->name_revision < invalidation_map_last_tree(map, path))
+			return n;
+		parent = inode_parent(fs->inodes, n);
+		inode_put(fs->inodes, n);
+		n = parent;
+		path.len = tally_path_parent(path);
+	}
+	inode_put(fs->inodes, n);
+	return NULL;
+}
+
+int attr_cache_address(
+    struct fs *fs, struct inode *n, const char *name, struct remote_at *out)
+{
+	struct tally_bytes path;
+	struct inode *unverified;
+	int err = inode_address(fs->inodes, n, name, INODE_BY_PATH, out);
+
+	if (err)
+		return err;
+	path = tally_bytes_str(out->path);
+	if (name)
+		path.len = tally_path_parent(path);
+	unverified = attr_cache_find_unverified(fs, n, path);
+	inode_put(fs->inodes, unverified);
+	return unverified ? TALLY_ESTALE : 0;
+}
+
 bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 {
 	struct inode_attr a;
@@ -246,7 +305,7 @@ bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 	*out = a.last;
 	if (!is_watched(fs, n) || inode_is_stale(n) ||
 	    !attr_lifetime_ms(out, FS_ATTR_MS) ||
-	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
+	    attr_cache_address(fs, n, NULL, &at))
 		return false;
 	if (a.own_revision > a.seen.revision && a.own_ns > a.last.ctime_ns &&
 	    !(a.last.flags & TALLY_ATTR_IMPLICIT)) {
@@ -270,7 +329,7 @@ bool attr_cache_was_current(struct fs *fs, struct inode *n,
 							 : 0;
 	inode_unlock(n);
 	return seen && fs->cache[n->space] &&
-	       !inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at) &&
+	       !attr_cache_address(fs, n, NULL, &at) &&
 	       invalidation_map_was_valid(fs->cache[n->space],
 		   tally_bytes_str(at.path), seen, revision);
 }
@@ -325,7 +384,7 @@ void attr_cache_record_change(struct fs *fs, const struct caller *c,
 
 	if (!fs->cache[n->space])
 		return;
-	if (inode_address(fs->inodes, n, name, INODE_BY_PATH, &at))
+	if (attr_cache_address(fs, n, name, &at))
 		/* The feed knows the path. */
 		(void)attr_cache_catch_up(fs, c, n->space);
 	else
@@ -365,7 +424,7 @@ bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name)
 	    tally_clock_mono_ms() - dir->attr.own_ms <= FILLING_PAUSE_MS;
 	inode_unlock(dir);
 	return is_filling && is_watched(fs, dir) &&
-	       !inode_address(fs->inodes, dir, name, INODE_BY_PATH, &at) &&
+	       !attr_cache_address(fs, dir, name, &at) &&
 	       invalidation_map_is_valid(
 		   fs->cache[dir->space], tally_bytes_str(at.path), &empty, 0);
 }
@@ -378,7 +437,7 @@ uint64_t attr_cache_min_revision(
 
 	if (!is_watched(fs, n))
 		return 0;
-	if (inode_address(fs->inodes, n, name, INODE_BY_PATH, &at)) {
+	if (attr_cache_address(fs, n, name, &at)) {
 		own = remote_seen_revision(fs->remote);
 		last = invalidation_map_latest(fs->cache[n->space]);
 	} else {

@@ -32,6 +32,17 @@ void attr_cache_set_local(struct inode *n, const struct tally_attr *attr);
 /* Forget all revisions, after a rollback of the store. */
 void attr_cache_reset(struct inode *n);
 
+/* A feed that hides names does not report their renames, so an inode may have
+ * left its path. Return a reference to n, whose path is given, or to the
+ * nearest directory above it whose name has not been verified since such a
+ * change. Return NULL if there is none. */
+struct inode *attr_cache_find_unverified(
+    struct fs *fs, struct inode *n, struct tally_bytes path);
+/* Get the path under which the feed reports changes of n, or of name in it.
+ * Fails with TALLY_ESTALE if that is not known. */
+int attr_cache_address(struct fs *fs, struct inode *n, const char *name,
+    struct remote_at *out) TALLY_MUST_CHECK;
+
 /* Record that n or, unless name is NULL, an entry in it had changed by
  * c->seen. is_name means that the name was added or removed. */
 void attr_cache_record_change(struct fs *fs, const struct caller *c,
@@ -82,5 +93,10 @@ void attr_to_stat(
  * does not let that user write. The kernel checks only the calling user, and
  * the daemon's refusal of a deferred change would come too late for a shell. */
 bool attr_key_may_write(const struct fs *fs, struct inode *n);
+/* Return true if the daemon may deny the mount itself R_OK or X_OK. What the
+ * mount has cached from its own changes must then not be served, because the
+ * kernel checks no modes for root. */
+bool attr_may_be_denied(
+    const struct fs *fs, const struct tally_attr *attr, unsigned want);
 
 #endif

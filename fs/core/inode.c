@@ -531,6 +531,7 @@ static void reparent(struct inode_table *t, struct inode *n, struct inode *dir)
 
 	dir->refs++;
 	n->parent = dir;
+	dir->was_parent = true;
 	old->refs--;
 	collect(t, old);
 }
@@ -882,6 +883,14 @@ bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision)
 	is_detached = n->is_detached;
 	table_unlock(t);
 	return is_detached;
+}
+
+void inode_verify_name(
+    struct inode_table *t, struct inode *n, uint64_t revision)
+{
+	table_lock(t);
+	n->name_revision = MAX(revision, n->name_revision);
+	table_unlock(t);
 }
 
 void inode_drop_name(struct inode_table *t, struct inode *n)

@@ -162,6 +162,7 @@ struct inode {
 	_Atomic bool is_pending;  /* its creation is deferred */
 	_Atomic bool is_removed;  /* it no longer exists in the store */
 	_Atomic bool is_obsolete; /* it predates a rollback of the store */
+	_Atomic bool was_parent;  /* of another inode, at any time */
 	_Atomic uint64_t name_revision; /* when the name was last verified */
 	_Atomic uint64_t lookups;       /* references of the kernel */
 	_Atomic enum inode_lookup lookup;
@@ -363,6 +364,9 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 /* Record that n's name was wrong at revision, unless it has been verified
  * since. Returns true if n is detached now. */
 bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision);
+/* Record that n still had its path at revision. */
+void inode_verify_name(
+    struct inode_table *t, struct inode *n, uint64_t revision);
 /* Forget n's name, if n is detached. */
 void inode_drop_name(struct inode_table *t, struct inode *n);
 /* Detach n and let a later lookup of the same entry create another inode. */

@@ -60,6 +60,7 @@ struct invalidator {
 	/* The rest belongs to the thread. */
 	struct tally_buf input;  /* the start of an incomplete event */
 	struct tally_buf missed; /* le64 node IDs to recall again */
+	bool has_changed_tree;   /* recall_invalid() is due */
 	bool has_position;
 	uint64_t position;  /* every change up to this revision was applied */
 	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
@@ -196,6 +197,36 @@ static bool moves_root(const struct invalidator *f, const struct tally_event *e)
 		   tally_path_within(root, e->from));
 }
 
+/* Apply an event that stands for any change below a directory. Names become
+ * unverified (attr_cache.h). Detaching them instead would refuse calls for as
+ * long as hidden entries keep changing. */
+static void apply_below(struct invalidator *f, const struct tally_event *e)
+{
+	struct inode_table *t = f->fs->inodes;
+	struct inode *dir;
+	bool exact;
+
+	invalidation_map_add_tree(f->map, e->revision, e->path);
+	apply_path(f, e->path, e->version == 1);
+	dir = inode_nearest(t, f->space, e->path, &exact);
+	if (dir ? exact && dir->was_parent
+		: tally_path_under(
+		      tally_bytes_str(inode_root_path(t)), e->path))
+		f->has_changed_tree = true;
+	inode_put(t, dir);
+}
+
+static void recall_invalid(struct inode *n, void *arg)
+{
+	struct invalidator *f = arg;
+	struct tally_attr unused;
+
+	if (n->space == f->space && n->lookups &&
+	    !attr_cache_get(f->fs, n, &unused) &&
+	    attr_cache_recall(n, UINT64_MAX))
+		notify(f, n);
+}
+
 static void apply_change(struct invalidator *f, const struct tally_event *e)
 {
 	/* Version 1 of an attribute change makes a directory explicit. */
@@ -247,6 +278,9 @@ static void apply_progress(struct invalidator *f, const struct tally_event *e)
 	    LATE_MS + (unsigned)MIN(MAX(e->version, (uint64_t)PROGRESS_MS),
 			  (uint64_t)PROGRESS_MAX_MS);
 	notify_missed(f);
+	if (f->has_changed_tree && invalidation_map_is_on(f->map))
+		inode_each(f->fs->inodes, recall_invalid, f);
+	f->has_changed_tree = false;
 	if (!f->has_position && f->revision) /* renames may have been missed */
 		inode_each(f->fs->inodes, detach, f);
 	f->has_position = true;
@@ -274,6 +308,8 @@ int invalidator_apply(struct invalidator *f, const struct tally_event *e)
 	f->revision = e->revision;
 	if (e->kind == TALLY_EVENT_PROGRESS)
 		apply_progress(f, e);
+	else if (e->kind == TALLY_EVENT_BELOW)
+		apply_below(f, e);
 	else
 		apply_change(f, e);
 	return 0;
@@ -359,6 +395,10 @@ static int on_input(struct tally_bytes part, void *arg)
 			break;
 		used += len;
 		f->feed.reported = e.revision;
+		/* Visit all inodes only once for the batches that are here. */
+		if (e.kind == TALLY_EVENT_PROGRESS && f->has_changed_tree &&
+		    f->has_begun && used < f->input.len)
+			continue;
 		is_unused |= e.kind != TALLY_EVENT_PROGRESS && is_wasted(f);
 		err = invalidator_apply(f, &e);
 	}
@@ -456,8 +496,6 @@ static void *invalidator_main(void *arg)
 		if (!f->has_begun && err != TALLY_EINTR)
 			warn(f, err, msg.text);
 		invalidator_disconnect(f, err);
-		if (err == TALLY_ENOTSUP) /* this user may never have a feed */
-			return NULL;
 		if (err != TALLY_EINTR)
 			pause_after_failure(f);
 	}

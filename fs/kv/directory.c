@@ -191,6 +191,7 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 
 	*out = NULL;
 	invalidator_open(fs->invalidators[dir->space]);
+	entry_verify_path(fs, c, dir);
 	if (!old && !confirms && !entry_is_close_to_open(dir) &&
 	    attr_cache_is_absent(fs, dir, name))
 		return TALLY_ENOTFOUND;
@@ -220,12 +221,12 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 
 /* Return true if the feed shows no change in dir since a listing was seen. */
 static bool is_list_current(struct fs *fs, const struct caller *c,
-    const struct inode *dir, const struct caller_seen *seen)
+    struct inode *dir, const struct caller_seen *seen)
 {
 	struct invalidation_map *map = fs->cache[dir->space];
 	struct remote_at at;
 
-	if (inode_address(fs->inodes, dir, NULL, INODE_BY_PATH, &at))
+	if (attr_cache_address(fs, dir, NULL, &at))
 		return false;
 	/* A lookup may have found a name before the feed reported it. */
 	if (!invalidation_map_wait(map, c, remote_seen_revision(fs->remote), 0))
@@ -314,6 +315,7 @@ static int directory_list(
 	int err;
 
 	invalidator_open(fs->invalidators[dir->space]);
+	entry_verify_path(fs, c, dir);
 	/* Take these first, because they may be stored during the request. */
 	dir_init(&pending);
 	inode_each_pending(fs->inodes, dir, add_pending, &pending);

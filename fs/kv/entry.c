@@ -5,6 +5,7 @@
 
 #include <string.h>
 #include <sys/param.h>
+#include <unistd.h>
 #include <sys/xattr.h>
 
 #include "fs/core/attr_cache.h"
@@ -98,7 +99,37 @@ void entry_changed(struct fs *fs, const struct caller *c, struct inode *n,
     const struct tally_attr *attr)
 {
 	attr_cache_record_change(fs, c, n, NULL, attr->version == 1);
+	/* The feed reports this too, but perhaps after the next lookup. */
+	if (n->kind == TALLY_KIND_DIR && attr_may_be_denied(fs, attr, X_OK))
+		(void)attr_cache_catch_up(fs, c, n->space);
 	entry_update(fs, c, n, attr, true);
+}
+
+void entry_verify_path(struct fs *fs, const struct caller *c, struct inode *dir)
+{
+	struct invalidation_map *map = fs->cache[dir->space];
+	struct caller quick;
+	struct tally_attr attr;
+	struct remote_at at;
+	struct inode *n;
+
+	if (!invalidation_map_is_on(map) ||
+	    !invalidation_map_latest_tree(map) ||
+	    inode_address(fs->inodes, dir, NULL, INODE_BY_PATH, &at))
+		return;
+	n = attr_cache_find_unverified(fs, dir, tally_bytes_str(at.path));
+	if (n && !inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at)) {
+		int err;
+
+		quick = *c;
+		quick.no_wait = true;
+		at.ino = inode_is_addressable(n->ino) ? n->ino : 0;
+		at.min_revision = invalidation_map_latest(map);
+		err = remote_stat(fs->remote, &quick, &at, &attr);
+		if (!entry_check(fs, &quick, n, &at, err))
+			inode_verify_name(fs->inodes, n, quick.seen.revision);
+	}
+	inode_put(fs->inodes, n);
 }
 
 /* --- attributes */
@@ -579,7 +610,8 @@ static bool is_known_current(
 {
 	struct tally_attr attr;
 
-	if (entry_is_close_to_open(n))
+	if (entry_is_close_to_open(n) ||
+	    attr_may_be_denied(fs, &known->attr, R_OK))
 		return false;
 	return attr_cache_get(fs, n, &attr) &&
 	       attr_is_same_version(&attr, &known->attr);

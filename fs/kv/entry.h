@@ -37,6 +37,10 @@ int entry_check(struct fs *fs, struct caller *c, struct inode *n,
  * *where from attr. Returns a reference, or NULL as inode_enter() does. */
 struct inode *entry_enter(struct fs *fs, struct inode_where *where,
     const struct tally_attr *attr, const struct caller_seen *seen);
+/* Nothing is cached below an unverified name (attr_cache.h), and no lookup
+ * verifies those above a working directory. Try to verify one of them. */
+void entry_verify_path(
+    struct fs *fs, const struct caller *c, struct inode *dir);
 /* Record that this mount has changed n, with the result attr. */
 void entry_changed(struct fs *fs, const struct caller *c, struct inode *n,
     const struct tally_attr *attr);

@@ -56,9 +56,12 @@ static void cache_entry(
 {
 	struct inode_where where = {
 	    .parent = dir, .name = e->name, .is_unrequested = true};
-	struct inode *n = entry_enter(fs, &where, &e->attr, &e->seen);
 	struct shared_buf *buf;
+	struct inode *n;
 
+	/* A directory that cannot be searched lists only names. */
+	n = e->attr.revision ? entry_enter(fs, &where, &e->attr, &e->seen)
+			     : NULL;
 	if (!n)
 		return;
 	buf = e->value.p ? shared_buf_copy(e->value, &e->attr)

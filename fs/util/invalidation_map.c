@@ -18,11 +18,13 @@ struct invalidation_map {
 	    since_ms;           /* when the feed connected; 0 = it is not */
 	_Atomic uint64_t floor; /* every older response is invalid */
 	_Atomic uint64_t latest;
+	_Atomic uint64_t latest_tree; /* the highest in tree */
 	/* The revision of the last change ... */
 	_Atomic uint64_t self[INVALIDATION_MAP_SLOTS];  /* of a path */
 	_Atomic uint64_t child[INVALIDATION_MAP_SLOTS]; /* of an entry in it */
 	_Atomic uint64_t below[INVALIDATION_MAP_SLOTS]; /* of a name below it */
 	_Atomic uint64_t moved[INVALIDATION_MAP_SLOTS]; /* of an inode's name */
+	_Atomic uint64_t tree[INVALIDATION_MAP_SLOTS]; /* of all below a path */
 
 	pthread_mutex_t lock; /* protects reached */
 	pthread_cond_t progress;
@@ -95,9 +97,10 @@ void invalidation_map_reset(struct invalidation_map *m)
 {
 	invalidation_map_end(m);
 	invalidation_map_reach(m, 0);
-	m->floor = m->latest = 0;
+	m->floor = m->latest = m->latest_tree = 0;
 	for (size_t i = 0; i < INVALIDATION_MAP_SLOTS; i++)
-		m->self[i] = m->child[i] = m->below[i] = m->moved[i] = 0;
+		m->self[i] = m->child[i] = m->below[i] = m->moved[i] =
+		    m->tree[i] = 0;
 }
 
 bool invalidation_map_is_on(struct invalidation_map *m)
@@ -130,6 +133,31 @@ void invalidation_map_add_child(
 	advance(&m->child[slot_of(path)], revision);
 }
 
+void invalidation_map_add_tree(
+    struct invalidation_map *m, uint64_t revision, struct tally_bytes dir)
+{
+	advance(&m->latest, revision);
+	advance(&m->latest_tree, revision);
+	advance(&m->tree[slot_of(dir)], revision);
+}
+
+uint64_t invalidation_map_latest_tree(struct invalidation_map *m)
+{
+	return m->latest_tree;
+}
+
+uint64_t invalidation_map_last_tree(
+    struct invalidation_map *m, struct tally_bytes path)
+{
+	uint64_t last = 0;
+
+	while (m->latest_tree && path.len) {
+		path.len = tally_path_parent(path);
+		last = newer(last, m->tree[slot_of(path)]);
+	}
+	return last;
+}
+
 void invalidation_map_raise(struct invalidation_map *m, uint64_t revision)
 {
 	advance(&m->latest, revision);
@@ -152,7 +180,8 @@ uint64_t invalidation_map_last(
 {
 	size_t slot = slot_of(path);
 
-	return newer(m->floor, newer(m->self[slot], m->below[slot]));
+	return newer(newer(m->floor, invalidation_map_last_tree(m, path)),
+	    newer(m->self[slot], m->below[slot]));
 }
 
 uint64_t invalidation_map_latest(struct invalidation_map *m)
@@ -169,6 +198,8 @@ bool invalidation_map_is_valid(struct invalidation_map *m,
 		return false;
 	/* The map does not cover the time of the request. */
 	if (seen->asked_ms <= m->since_ms)
+		return false;
+	if (seen->revision < invalidation_map_last_tree(m, path))
 		return false;
 	return seen->revision >= newer(m->floor, m->self[slot]) &&
 	       newer(seen->revision, known) >= m->below[slot];

@@ -43,6 +43,13 @@ void invalidation_map_add(struct invalidation_map *m, uint64_t revision,
  * of its own. The attributes of the directories above that one remain valid. */
 void invalidation_map_add_child(
     struct invalidation_map *m, uint64_t revision, struct tally_bytes path);
+/* Record that every path below dir may have changed. Return the revision of the
+ * last such change that covers path, or that of the last one anywhere. */
+void invalidation_map_add_tree(
+    struct invalidation_map *m, uint64_t revision, struct tally_bytes dir);
+uint64_t invalidation_map_last_tree(
+    struct invalidation_map *m, struct tally_bytes path);
+uint64_t invalidation_map_latest_tree(struct invalidation_map *m);
 /* Record that every path may have changed. */
 void invalidation_map_raise(struct invalidation_map *m, uint64_t revision);
 /* Record that inode ino was renamed or removed; return when it last was. */

@@ -6,7 +6,10 @@ Two hosts take turns under a lock, and their files stay open meanwhile. Periods 
 on a tree of names alternate with periods in which they share two files.
 
 A lookup refreshes what a mount and its kernel know of a name, and so hides defects. Only the
-operations and an occasional comparison look up paths in a mount; all choices use the local tree."""
+operations and an occasional comparison look up paths in a mount; all choices use the local tree.
+
+A second model changes modes and owners under a mount to which they apply. That mount must agree
+with one that does not cache, and its change feed must have no name that it could not list."""
 import collections
 import contextlib
 import fcntl
@@ -16,14 +19,15 @@ import random
 import re
 import shutil
 import stat
+import struct
 import sys
 
 import pytest
 from drawn import (NEIGHBOUR, TENANT, USER, brief, can_write, draw_call, new_cluster, range_lock,
                    start_mount)
 
-from tallytest import run, seed, wait_for
-from tallytest.client import acting_as
+from tallytest import RAW, run, seed, wait_for
+from tallytest.client import Client, acting_as
 from tallytest.conditions import CLIENTS, FORCED_WAITS, NODES, STORES, contents, deal, draw_size
 from tallytest.files import (APPEND, CREATE, RENAME_NOREPLACE, exchange, fork, get, join, outcome,
                              put, rename2)
@@ -448,3 +452,220 @@ def test_two_hosts_agree_with_a_local_tree(sandbox, number):
                                                   NEIGHBOUR, drawn["space"], "tenant"))]
     prepare(cluster, node, rng, TENANT if drawn["client"] == "tenant" else "default", **drawn)()
     join(*company)
+
+
+# --- Modes
+
+DIRECTORY_MODES = [0o755] * 5 + [0o777, 0o711, 0o711, 0o711, 0o700, 0o744, 0o750, 0o300, 0o600]
+FILE_MODES = [0o644, 0o644, 0o666, 0o600, 0o640, 0o622]
+EVENT, PROGRESS = struct.Struct("<BBHHHQQQ"), 0
+
+
+def read_feed(feed, until):
+    """Return the revision and each path of the raw events up to a revision."""
+    paths = []
+    while True:
+        _, kind, length, from_length, _, revision, _, _ = EVENT.unpack(feed.read(EVENT.size))
+        if kind == PROGRESS and revision >= until:
+            return paths
+        paths += [(revision, feed.read(n).decode()) for n in (length, from_length) if n]
+
+
+def observe(path):
+    """Return all that can be read at a path."""
+    def status():
+        st = os.stat(path)
+        return st.st_mode, st.st_uid, st.st_gid, st.st_size, st.st_nlink, st.st_mtime_ns
+
+    return outcome(status), outcome(get, path), outcome(lambda: sorted(os.listdir(path)))
+
+
+class Modes:
+    """Root changes the directory "app", and reads it through two of USER's mounts. The kernel
+    checks no modes for root, so whatever is denied was denied by the daemon or by the mount."""
+
+    def __init__(self, rng, api, space, writer, cached, uncached):
+        self.random, self.api, self.space = rng, api, space
+        self.writer, self.cached, self.uncached = writer, cached, uncached
+        self.sync_fd = os.open(cached, os.O_RDONLY)
+        self.directories = []  # open ones, as a descriptor in each of the three mounts
+        self.used = collections.deque("a", maxlen=12)
+        self.revisions = [self.revision()]
+        self.listed = self.list_names()
+        self.allowed = {}  # the paths that the feed may have at each revision
+
+    def revision(self):
+        return self.api.expect(200, "GET", "fs/stat").revision
+
+    def list_names(self):
+        """Return the paths that USER can find, also under the name that an exchange uses."""
+        found = {"app"}
+        for directory, dirs, files in os.walk(self.uncached):
+            key = "app" + directory.removeprefix(self.uncached)
+            found |= {f"{key}/{name}" for name in [*dirs, *files, ".0"]}
+        return found
+
+    def name(self, suits):
+        for _ in range(30):
+            name = "/".join(self.random.choices("abc", k=self.random.choice((1, 2, 2, 3, 3))))
+            if suits(f"{self.writer}/{name}"):
+                break
+        self.used.append(name)
+        return name
+
+    def draw_change(self):
+        """Return a call and its arguments. Some changes go through the mount under test."""
+        rng, exists, is_dir, is_file = self.random, os.path.lexists, os.path.isdir, os.path.isfile
+        top = self.cached if rng.random() < 0.2 else self.writer
+
+        def path(suits):
+            return f"{top}/{self.name(suits)}"
+
+        def post(target, **arguments):
+            return self.api.request("POST", target, {"space": self.space, **arguments}).status
+
+        def expire(name):
+            if is_file(f"{self.writer}/{name}"):
+                post("fs/ttl", path=f"app/{name}", duration="1")
+                wait_for(lambda: self.revision() > self.revisions[-1] + 1, "the expiry")
+
+        def revert(since):
+            return post("revert", path="app", since=since, yes=True)
+
+        changes = [
+            (8, lambda: (put, path(is_writable), rng.randbytes(rng.randint(1, 9)))),
+            (3, lambda: (put, path(is_file), b"more", APPEND)),
+            (4, lambda: (os.mkdir, path(is_free), rng.choice(DIRECTORY_MODES))),
+            (5, lambda: (os.chmod, path(is_dir), rng.choice(DIRECTORY_MODES))),
+            (3, lambda: (os.chmod, path(is_file), rng.choice(FILE_MODES))),
+            (3, lambda: (os.chown, path(exists), rng.choice((0, USER)), rng.choice((0, USER)))),
+            (4, lambda: (os.rename, path(is_dir), path(is_free))),
+            (4, lambda: (os.rename, path(is_file), path(is_writable))),
+            (1, lambda: (exchange, path(exists), path(exists))),
+            (2, lambda: (link, path(is_file), path(is_free))),
+            (2, lambda: (os.unlink, path(is_file))),
+            (2, lambda: (os.rmdir, path(is_dir))),
+            (1, lambda: (lambda name: self.api.request(  # with implicit directories
+                "POST", f"fs/write?space={self.space}&path=app/{name}", b"x", Content_Type=RAW),
+                self.name(lambda path: not exists(path)))),
+            (0.05, lambda: (expire, self.name(is_file))),
+            (0.5, lambda: (revert, rng.choice(self.revisions[-20:])))]
+        return rng.choices(changes, [weight for weight, _ in changes])[0][1]()
+
+    def change(self):
+        call, *arguments = self.draw_change()
+        print(call.__name__, *arguments, "=", outcome(call, *arguments))
+        revision, listed = self.revision(), self.list_names()
+        for each in range(self.revisions[-1] + 1, revision + 1):
+            self.allowed[each] = self.listed | listed
+        self.revisions.append(revision)
+        self.listed = listed
+
+    def open_directory(self):
+        name = self.name(os.path.isdir)
+        fds = [outcome(os.open, f"{top}/{name}", os.O_PATH | os.O_DIRECTORY)
+               for top in (self.writer, self.cached, self.uncached)]
+        print("open", name, "=", fds)
+        self.directories.append(fds)
+
+    def is_usable(self, fds):
+        """An implicit directory has no identity, and is found by its name."""
+        if not all(isinstance(fd, int) for fd in fds):
+            return False
+        st = outcome(os.fstat, fds[0])
+        return not isinstance(st, str) and st.st_nlink and st.st_ino < 1 << 62
+
+    def close_directories(self, keep):
+        for fds in list(self.directories):
+            if len(self.directories) > keep or not self.is_usable(fds):
+                self.directories.remove(fds)
+                for fd in fds:
+                    if isinstance(fd, int):
+                        os.close(fd)
+
+    def compare(self):
+        """Descriptors come first, because a lookup would refresh their directories."""
+        os.fsync(self.sync_fd)
+        self.close_directories(keep=3)
+        pairs = [[f"/proc/self/fd/{fd}/{name}" for fd in fds[1:]]
+                 for fds in self.directories for name in self.random.sample(["", *"abc"], 2)]
+        names = ["", *self.random.sample(self.used, min(len(self.used), 4)), self.used[-1]]
+        pairs += [[f"{top}/{name}" for top in (self.cached, self.uncached)] for name in names]
+        for cached, uncached in pairs:
+            assert observe(cached) == observe(uncached), cached
+
+    def check_feed(self, feed):
+        """Return the number of paths in it."""
+        with feed:
+            paths = read_feed(feed, self.revisions[-1])
+        assert not [(at, path) for at, path in paths if path not in self.allowed[at]]
+        return len(paths)
+
+    def run(self, open_feed):
+        feed = open_feed("early=1")
+        for step in range(1, STEPS // 5 + 1):
+            self.change()
+            if self.random.random() < 0.7:
+                self.compare()
+                if self.random.random() < 0.2:
+                    self.open_directory()
+            if step % 50 == 0:
+                since = self.random.choice(self.revisions)
+                self.check_feed(open_feed(f"{self.random.choice(('early', 'departures'))}=1"
+                                          f"&from={since}"))
+        assert self.check_feed(feed) > STEPS // 100
+        self.close_directories(keep=0)
+        os.close(self.sync_fd)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("number", range(3))
+def test_modes_hide_names_but_no_change(sandbox, number):
+    the_seed, either = seed(), [False, True]
+    drawn = deal(random.Random(the_seed), 3, client=["owner", "user"], has_prefix=either,
+                 space=["keys", "cache", "blobs"], has_subdir=either,
+                 commit_delay_us=[0, 2000, 200_000])[number]
+    print(drawn)
+    client, space = drawn["client"], drawn["space"]
+    cluster = new_cluster(sandbox, 1, "disk", 0)
+    node = cluster[1]
+    node.env["TALLY_COMMIT_DELAY_US"] = str(drawn["commit_delay_us"])
+    cluster.start()
+    node.api.post("fs/mkdir", {"space": space, "path": "app"})
+    node.api.post("fs/setattr", {"space": space, "path": "app", "uid": USER, "gid": USER})
+    options = [f"subdir={space}/app"] * drawn["has_subdir"]
+
+    def mount(name, *more):
+        top = start_mount(cluster, node, name, client, *options, *more,
+                          prefix="app/" * drawn["has_prefix"])
+        return str(top) if options else f"{top}/{space}/app"
+
+    writer = f"{start_mount(cluster, node, 'writer', 'root', 'cache=none')}/{space}/app"
+    cached, uncached = mount("cached"), mount("uncached", "cache=none")
+    reader = node.client(uid=USER, groups=[]) if client == "user" else Client(
+        node.url(), key=(sandbox.dir / "cached.key").read_text(), ca=cluster.ca)
+
+    def open_feed(arguments):
+        prefix = "app" * drawn["has_subdir"]
+        return reader.stream(f"watch?space={space}&prefix={prefix}&progress=100&{arguments}",
+                             Accept=RAW)
+
+    os.umask(0)
+    Modes(random.Random(f"{the_seed}/{number}"), node.api, space, writer, cached,
+          uncached).run(open_feed)
+
+
+@pytest.mark.parametrize("kind", ["early", "departures"])
+def test_a_prefix_cannot_probe_hidden_names(sandbox, kind):
+    node = new_cluster(sandbox, 1, "disk", 0).start()[1]
+    for path, mode in ("unlisted", "0711"), ("private", "0700"):
+        node.tally("mkdir", path, "--perm", mode)
+    reader = Client(node.url(), key=node.create_key("--owner", "7"), ca=node.ca)
+    target = f"watch?{kind}=1&progress=100&prefix="
+    reader.expect(403, "GET", target + "private/secret", Accept=RAW)
+    with reader.stream(target + "unlisted/s", Accept=RAW) as feed:
+        node.api.post("set", {"key": "unlisted/secret", "value": "x"})
+        revision = node.api.post("delete", {"key": "unlisted/secret"})["revision"]
+        while (event := EVENT.unpack(feed.read(EVENT.size)))[5] < revision:
+            assert event[1] == PROGRESS
+        assert event[1] == PROGRESS and event[7] < revision - 1

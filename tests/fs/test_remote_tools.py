@@ -15,7 +15,7 @@ pytestmark = pytest.mark.root
 Place = collections.namedtuple("Place", "uid has_prefix has_subdir space owner", defaults=[None])
 PLACES = [Place(0, False, False, "keys"), Place(0, True, True, "blobs"),
           Place(1234, True, False, "cache"), Place(1234, False, True, "keys")]
-# A mount whose key has an owner does not cache, so test_key_rights.py has the quick cases.
+# test_key_rights.py and test_model.py have the quick cases for a key with an owner.
 PLACES += [Place(1234, True, False, "keys", "1234:4242"),
            Place(1234, False, True, "blobs", "1234:4242")] * FULL
 # These need a whole mount, and its daemon's socket.

@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """How many requests the everyday shell commands send to the daemon. Each is a round trip, and
 counts show a regression that times would hide."""
+import errno
 import os
 import time
 
 import pytest
+from drawn import USER, new_cluster, start_mount
 
 from tallytest import Node, run
+from tallytest.files import fails, get, put
 from tallytest.mount import Mount, start_remote, tls_cluster
 
 RUNS = 20
@@ -113,6 +116,59 @@ def test_requests_for_a_tree(request, sandbox, kind, space):
             missed = {command: count for command, count in commands_over_budget(name).items()
                       if command in missed}
     assert not missed
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("client, prefix", [("owner", None), ("owner", "top/app/"), ("user", None)])
+def test_a_mount_caches_although_modes_apply_to_it(sandbox, client, prefix):
+    cluster = new_cluster(sandbox, 1, "disk", 0).start()
+    node = cluster[1]
+    node.api.post("admin/tenant/create", {"tenant": "other"})
+    root = start_mount(cluster, node, "root", "root", "cache=none")
+    mount = start_mount(cluster, node, "mount", client, prefix=prefix)
+    sandbox.dir.chmod(0o777)
+
+    def make_tree(top):
+        os.makedirs(top / "app/tree")
+        for n in range(FILES):
+            put(top / f"app/tree/{n}", b"x")
+        run("chown", "-R", f"{USER}:{USER}", top / "app")
+        for name, mode in ("private", 0o700), ("app/private", 0o700), ("app/unlisted", 0o711):
+            os.mkdir(top / name, mode)
+
+    def disturb(top):
+        for directory in top, top / "private", top / "app/private", top / "app/unlisted":
+            put(directory / "new", b"beat")
+            os.chmod(directory / "new", 0o600)
+            os.rename(directory / "new", directory / "heartbeat")
+        node.tally("-t", "other", "set", "top/app/tree/0", "beat")
+
+    def requests_per_file(space, cwd):
+        disturb(root.path / space / "top")
+        run("sync", mount)
+        before = requests(node)
+        run("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups",
+            "tar", "cf", sandbox.dir / "out.tar", ".", cwd=f"/proc/{os.getpid()}/fd/{cwd}")
+        return round((requests(node) - before) / FILES, 1)
+
+    for space, budget in ("keys", 0.1), ("cache", 0.1), ("blobs", 1.1):
+        make_tree(root.path / space / "top")
+        tree = mount.path / space / "top/app/tree"
+        cwd = os.open(tree, os.O_PATH)
+        os.chmod(root.path / space / "top/app", 0o750)  # no lookup leads to cwd again
+        counts = [requests_per_file(space, cwd) for _ in range(4)]
+        os.close(cwd)
+        print(space, counts)
+        # While the machine stalls, the mount may suspend its caching.
+        assert sorted(counts[1:])[1] <= budget
+        # Not even root gets what the mount has cached from its own changes without the right.
+        if space != "blobs":  # it cannot open a write-only blob
+            put(root.path / space / "top/app/tree/drop", b"")
+            os.chmod(root.path / space / "top/app/tree/drop", 0o622)
+            put(tree / "drop", b"x")
+            fails(errno.EACCES, get, tree / "drop")
+        os.chmod(tree, 0o600)
+        fails(errno.EACCES, get, tree / "0")
 
 
 def test_an_unused_namespace_has_no_feed(sandbox, node):

@@ -193,6 +193,19 @@ static int list_ancestor(struct listing *l, struct tally_bytes after)
 	return query_list(v->txn, &v->scope, v->path, after, on_child, l);
 }
 
+/* Report whether a lookup in the directory would be allowed. A mount serves
+ * lookups from listings, so it does not count that the directory is open. */
+static bool may_search(const struct request *r)
+{
+	const struct view *v = &r->view;
+	struct cmd_caller caller = r->client.caller;
+	int err;
+
+	caller.flags &= ~(unsigned)CMD_CALLER_HAS_OPEN;
+	err = query_access(v->txn, &v->scope, &caller, v->path, QUERY_SEARCH);
+	return !err || err == TALLY_ENOTFOUND;
+}
+
 int handle_fs_list(struct request *r, const struct fs_list_args *a)
 {
 	const struct view *v = &r->view;
@@ -202,7 +215,9 @@ int handle_fs_list(struct request *r, const struct fs_list_args *a)
 	struct tally_attr attr;
 	int err = request_stat(r, &attr);
 
-	l.hides_attributes = request_access(r, v->path, QUERY_SEARCH) != 0;
+	l.hides_attributes = !may_search(r);
+	if (l.hides_attributes)
+		l.values_max = 0;
 	if (!r->headers.accepts_raw)
 		json_array(reply_begin(r), "entries");
 	if (!err && v->path.len < r->client.caller.prefix.len)

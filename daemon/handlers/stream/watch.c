@@ -6,9 +6,11 @@
 #include "daemon/handlers/stream/stream.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "daemon/api/revocation.h"
 #include "daemon/apply/change_buffer.h"
+#include "daemon/handlers/stream/redaction.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/api/event.h"
 
@@ -18,6 +20,8 @@ _Static_assert(TALLY_EVENT_SET == (int)FSM_CHANGE_SET &&
 
 enum {
 	REMOVAL_SCAN_MAX = 4096, /* changes; see was_displaced */
+	/* A redacted feed reports a costlier revision as a single change. */
+	LOOKUPS_MAX = 4 * STREAM_SLICE,
 };
 
 struct watch {
@@ -26,6 +30,11 @@ struct watch {
 	/* The client asked for more than its API key's prefix. It watches that
 	 * prefix and the directories above it. */
 	bool includes_ancestors;
+	uint64_t backlog; /* feed.last as the client knows it */
+	/* For a redacted feed. */
+	struct redaction *redaction;
+	uint64_t recorded; /* the last revision that redaction knows */
+	uint64_t limit;    /* the last one that may be read now */
 	/* The current slice. */
 	uint64_t revision;
 	unsigned count;
@@ -195,10 +204,30 @@ static void put_event(struct stream *s, const struct tally_event *e)
 
 static void put_progress(struct stream *s)
 {
+	struct watch *w = watch_of(s);
+
+	/* Later values would show whether a hidden name has the prefix. */
+	if (!w->backlog || !request_checks_modes(s->request))
+		w->backlog = s->feed.last;
 	put_event(s, &(struct tally_event){.kind = TALLY_EVENT_PROGRESS,
 			 .revision = s->feed.sent,
 			 .version = s->interval_ms,
-			 .ino = s->feed.last});
+			 .ino = w->backlog});
+}
+
+/* A hidden name of a rename is replaced by the other one. */
+static void put_change(
+    struct watch *w, const struct fsm_change *c, bool sees_path, bool sees_from)
+{
+	if (sees_path || sees_from)
+		put_event(&w->stream,
+		    &(struct tally_event){
+			.kind = (enum tally_event_kind)c->kind,
+			.revision = c->revision,
+			.version = c->version,
+			.ino = c->ino,
+			.path = sees_path ? c->path : c->from,
+			.from = sees_from || !c->from.len ? c->from : c->path});
 }
 
 static bool matches(const struct watch *w, const struct fsm_change *c)
@@ -235,16 +264,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 		return 0;
 	sees_path = may_see(w, c->path, c->revision);
 	sees_from = c->from.len && may_see(w, c->from, c->revision);
-	/* A hidden name of a rename is replaced by the other one. */
-	if (sees_path || sees_from)
-		put_event(&w->stream,
-		    &(struct tally_event){
-			.kind = (enum tally_event_kind)c->kind,
-			.revision = c->revision,
-			.version = c->version,
-			.ino = c->ino,
-			.path = sees_path ? c->path : c->from,
-			.from = sees_from || !c->from.len ? c->from : c->path});
+	put_change(w, c, sees_path, sees_from);
 	return w->stream.request->out.err;
 }
 
@@ -302,6 +322,157 @@ static int fill(struct stream *s)
 	return err == TALLY_EINTR && s->feed.sent >= s->feed.last ? 0 : err;
 }
 
+/* --- The redacted feed. A mount must learn of every change that its cache
+ * could show. Where file modes hide a name, it therefore gets the directory
+ * below which something has changed. Only the buffer of recent changes is read,
+ * so that the work is bounded; older changes are reported as a single one. */
+
+/* Return prefix as a directory, with one final slash. With part of a name, a
+ * client could find the rest of a hidden one byte by byte. */
+static struct tally_bytes as_directory(
+    struct request *r, struct tally_bytes prefix)
+{
+	const struct tally_bytes dir = tally_path_trim(prefix);
+	uint8_t *copy = arena_alloc(&r->arena, dir.len + 1);
+
+	if (!dir.len)
+		return dir;
+	memcpy(copy, dir.p, dir.len);
+	copy[dir.len] = '/';
+	return tally_bytes(copy, dir.len + 1);
+}
+
+static bool concerns(const struct watch *w, struct tally_bytes path)
+{
+	return !path.len || is_ancestor(path, w->prefix) ||
+	       tally_bytes_starts(path, w->prefix);
+}
+
+static bool concerns_either(const struct watch *w, const struct fsm_change *c)
+{
+	const struct view *v = &w->stream.request->view;
+
+	if (!in_scope(v, c) || c->revision <= v->scope.created)
+		return false;
+	return concerns(w, c->path) || (c->from.len && concerns(w, c->from));
+}
+
+static void put_below(struct watch *w, uint64_t revision,
+    struct tally_bytes dir, bool may_be_implicit)
+{
+	put_event(&w->stream, &(struct tally_event){.kind = TALLY_EVENT_BELOW,
+				  .revision = revision,
+				  .version = may_be_implicit,
+				  .path = dir});
+}
+
+/* Return true if path may be sent. If it is hidden, report its directory. */
+static bool expose(struct watch *w, struct tally_bytes path, uint64_t revision)
+{
+	enum redaction_result result;
+
+	if (!concerns(w, path))
+		return false;
+	result = redaction_shorten(
+	    w->redaction, w->stream.request, revision, w->prefix.len, &path);
+	if (result != REDACTION_NAMED)
+		put_below(w, revision, path, result == REDACTION_UNKNOWN);
+	return result == REDACTION_NAMED;
+}
+
+/* Check that the caller can reach the directory that prefix names. */
+static int check_search(const struct request *r, struct tally_bytes prefix)
+{
+	return request_access(r, tally_path_trim(prefix), 0);
+}
+
+static int on_recorded_change(const struct fsm_change *c, void *arg)
+{
+	struct watch *w = arg;
+
+	if (c->revision > w->limit)
+		return TALLY_EINTR;
+	if (concerns_either(w, c))
+		redaction_record(w->redaction, w->stream.request, c);
+	return 0;
+}
+
+static int on_redacted_change(const struct fsm_change *c, void *arg)
+{
+	struct watch *w = arg;
+	const unsigned cost = w->count++ + w->redaction->lookups;
+	bool sees_path, sees_from;
+
+	if (c->revision > w->limit)
+		return TALLY_EINTR;
+	if (cost >= STREAM_SLICE && c->revision != w->revision) {
+		w->limit = w->revision;
+		return TALLY_EINTR;
+	}
+	if (w->redaction->lookups >= LOOKUPS_MAX)
+		return TALLY_ERANGE;
+	w->revision = c->revision;
+	if (!concerns_either(w, c))
+		return 0;
+	sees_path = expose(w, c->path, c->revision);
+	sees_from = c->from.len && expose(w, c->from, c->revision);
+	put_change(w, c, sees_path, sees_from);
+	/* The rights to everything below a directory may have changed. */
+	if (sees_path && redaction_may_be_directory(c))
+		put_below(w, c->revision, c->path, false);
+	return w->stream.request->out.err;
+}
+
+/* Append the changes up to w->limit, which is lowered if the slice is full.
+ * Returns false if they cannot be judged one by one. */
+static bool put_redacted(struct watch *w)
+{
+	const struct feed_reader *feed = &w->stream.feed;
+	struct change_buffer *recent =
+	    apply_recent(w->stream.request->host->parts.apply);
+	uint64_t unused;
+
+	/* This feed skips the changes of modes. */
+	if (feed->only_departures)
+		return false;
+	if (change_buffer_read(recent, MAX(w->recorded, feed->sent), &unused,
+		on_recorded_change, w) == TALLY_ERANGE)
+		return false;
+	w->recorded = MAX(w->recorded, w->limit);
+	if (w->redaction->floor > feed->sent)
+		return false;
+	w->count = w->redaction->lookups = 0;
+	return change_buffer_read(recent, feed->sent, &unused,
+		   on_redacted_change, w) != TALLY_ERANGE;
+}
+
+static int fill_redacted(struct stream *s)
+{
+	struct request *r = s->request;
+	struct apply *apply = r->host->parts.apply;
+	struct watch *w = watch_of(s);
+	uint64_t newest = apply_executed_revision(apply);
+
+	/* The client gets the reason when it opens the feed again. */
+	s->is_ending = check_search(r, w->prefix) != 0;
+	/* The snapshot does not yet show a new tenant or a revocation. */
+	if (!r->view.scope.tenant || revocation_is_pending(r)) {
+		newest = store_state(r->view.txn)->revision;
+		apply_want(apply, apply_executed(apply));
+	}
+	if (s->is_ending || newest <= s->feed.sent)
+		return 0;
+	w->limit = newest;
+	if (!put_redacted(w)) {
+		w->redaction->floor = MAX(w->redaction->floor, newest);
+		put_below(w, newest, tally_bytes(NULL, 0), false);
+	}
+	s->feed.sent = w->limit;
+	if (r->out.err)
+		return r->out.err;
+	return w->limit < newest ? TALLY_EINTR : 0;
+}
+
 /* --- The handler */
 
 static int on_first_change(const struct fsm_change *c, void *arg)
@@ -345,11 +516,22 @@ static int check_start(struct request *r, uint64_t from)
 	return err == TALLY_EINTR ? 0 : err;
 }
 
+static bool is_for_mount(const struct request *r, const struct watch_args *a)
+{
+	return r->headers.accepts_raw && !ws_is_requested(r->http) &&
+	       (a->early || a->departures);
+}
+
 int handle_watch(struct request *r, const struct watch_args *a)
 {
 	static const struct stream_ops ops = {fill, put_progress};
+	static const struct stream_ops redacted_ops = {
+	    fill_redacted, put_progress};
 	const struct cmd_caller *caller = &r->client.caller;
-	const bool checks_modes = caller->flags & CMD_CALLER_CHECK_MODES;
+	const bool has_key_prefix = a->prefix.len < caller->prefix.len;
+	const bool is_redacted = request_checks_modes(r) && is_for_mount(r, a);
+	/* Otherwise modes can be checked only once a change is visible. */
+	const bool needs_snapshot = request_checks_modes(r) && !is_redacted;
 	const uint64_t from = a->has_from ? a->from : r->revision;
 	struct watch *w = arena_alloc(&r->arena, sizeof(*w));
 	int err = a->prefix.len > TALLY_PATH_MAX ? TALLY_ENAMETOOLONG
@@ -358,26 +540,29 @@ int handle_watch(struct request *r, const struct watch_args *a)
 	if (!err && r->space == TALLY_SPACE_EVENTS)
 		err = request_fail(r, TALLY_EINVAL,
 		    "topics are followed with events/subscribe");
-	/* A mount would serve stale data, since it would miss some changes. */
-	if (!err && a->early && r->headers.accepts_raw &&
-	    request_checks_modes(r))
-		err = request_fail(r, TALLY_ENOTSUP,
-		    "an ordinary user's mount cannot cache, because file modes may hide changes from it");
-	if (!err)
+	if (!err && !is_redacted)
 		err = request_access_prefix(r, a->prefix);
 	if (err)
 		return err;
-	w->prefix =
-	    a->prefix.len < caller->prefix.len ? caller->prefix : a->prefix;
-	w->includes_ancestors = a->ancestors || w->prefix.len > a->prefix.len;
-	w->stream = (struct stream){.ops = &ops,
+	w->prefix = has_key_prefix ? caller->prefix : a->prefix;
+	w->includes_ancestors = a->ancestors || has_key_prefix;
+	if (is_redacted) {
+		if (!has_key_prefix)
+			w->prefix = as_directory(r, a->prefix);
+		err = check_search(r, w->prefix);
+		if (err)
+			return err;
+		w->redaction = arena_alloc(&r->arena, sizeof(*w->redaction));
+		w->redaction->floor =
+		    MAX(from, store_state(r->view.txn)->revision);
+	}
+	w->stream = (struct stream){.ops = is_redacted ? &redacted_ops : &ops,
 	    .id = a->feed,
 	    .feed.prefix = w->prefix,
 	    .feed.sent = from,
 	    .feed.only_departures = a->departures,
-	    /* Modes can be checked only once a change is visible. */
-	    .feed.needs_snapshot = checks_modes,
-	    .feed.is_early = a->early && !checks_modes,
+	    .feed.needs_snapshot = needs_snapshot,
+	    .feed.is_early = a->early && !needs_snapshot,
 	    .is_raw = r->headers.accepts_raw};
 	request_set_revision(r, from);
 	return stream_begin(&w->stream, r, a->progress);

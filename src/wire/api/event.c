@@ -35,7 +35,7 @@ int tally_event_decode(
 	if (version > TALLY_EVENT_VERSION)
 		return TALLY_EVERSION;
 	if (version != TALLY_EVENT_VERSION || rd_le16(&r) != 0 ||
-	    (kind > TALLY_EVENT_ATTR && kind != TALLY_EVENT_LOST) ||
+	    (kind > TALLY_EVENT_BELOW && kind != TALLY_EVENT_LOST) ||
 	    path > TALLY_PATH_MAX || from > TALLY_PATH_MAX)
 		return TALLY_EINVAL;
 	if (in.len < TALLY_EVENT_HEAD_LEN + path + from)

@@ -22,6 +22,9 @@ enum tally_event_kind {
 	TALLY_EVENT_RENAME = 6,
 	TALLY_EVENT_SYMLINK = 7,
 	TALLY_EVENT_ATTR = 8,
+	/* Anything below the path may have changed, or the rights to it. Only
+	 * for a client to which file modes apply. */
+	TALLY_EVENT_BELOW = 9,
 	TALLY_EVENT_LOST = 255, /* changes were discarded; the stream ends */
 };
 
@@ -34,7 +37,8 @@ struct tally_event {
 	enum tally_event_kind kind;
 	uint64_t revision;
 	/* 1 = created. LOST: the oldest retained revision. PROGRESS: the
-	 * milliseconds within which the next event is due. */
+	 * milliseconds within which the next event is due. BELOW: 1 if the
+	 * directory may have appeared or vanished. */
 	uint64_t version;
 	uint64_t ino; /* PROGRESS: changes up to this revision may be waiting */
 	struct tally_bytes path;

@@ -450,7 +450,7 @@ START_TEST(a_corrupt_event_is_refused)
 	} cases[] = {
 	    {0, 0, TALLY_EINVAL},
 	    {0, 2, TALLY_EVERSION},
-	    {1, 9, TALLY_EINVAL},
+	    {1, 10, TALLY_EINVAL},
 	    {1, 254, TALLY_EINVAL},
 	    {3, 2, TALLY_EINVAL}, /* over 480 bytes */
 	    {5, 2, TALLY_EINVAL},
