@@ -989,6 +989,17 @@ bool inode_is_misnamed(struct inode_table *t, const struct inode *n)
 	return result;
 }
 
+bool inode_forget_extra(struct inode_table *t, struct inode *n)
+{
+	bool had_extra;
+
+	table_lock(t);
+	had_extra = n->extra_contended_ms != NULL;
+	n->extra_contended_ms = NULL;
+	table_unlock(t);
+	return had_extra;
+}
+
 void inode_refuse(struct inode_table *t, struct inode *n)
 {
 	table_lock(t);

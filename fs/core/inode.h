@@ -386,6 +386,8 @@ bool inode_is_detached(struct inode_table *t, const struct inode *n);
 /* Record that a lookup of name returns n. */
 void inode_record_lookup(struct inode_table *t, struct inode *n,
     const char *name, bool is_confirmed);
+/* Return true, once, if a lookup has found n under an extra name. */
+bool inode_forget_extra(struct inode_table *t, struct inode *n);
 /* Return true if n or a directory above it has lost the name under which it was
  * last looked up, and that lookup was neither confirmed nor refused. */
 bool inode_is_misnamed(struct inode_table *t, const struct inode *n);

@@ -41,6 +41,10 @@ int entry_check_binding(const struct caller *c, const struct inode *n)
 int entry_check(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_at *at, int err)
 {
+	/* The caller may have used another hard link than the one in at, whose
+	 * directory has been closed since. The next lookup replaces that. */
+	if (err == TALLY_EACCES && !at->at && inode_forget_extra(fs->inodes, n))
+		err = TALLY_ESTALE;
 	if (err != TALLY_ESTALE && err != TALLY_ENOTFOUND &&
 	    err != TALLY_ENOTDIR)
 		return err;

@@ -167,8 +167,13 @@ def test_a_mount_caches_although_modes_apply_to_it(sandbox, client, prefix):
             os.chmod(root.path / space / "top/app/tree/drop", 0o622)
             put(tree / "drop", b"x")
             fails(errno.EACCES, get, tree / "drop")
+        if space != "cache":
+            os.link(tree / "0", tree.parent / "link")
         os.chmod(tree, 0o600)
         fails(errno.EACCES, get, tree / "0")
+        if space != "cache":  # another name of the file is as good as before
+            assert get(tree.parent / "link") == b"x"
+            put(tree.parent / "link", b"y")
 
 
 def test_an_unused_namespace_has_no_feed(sandbox, node):
