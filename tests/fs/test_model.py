@@ -29,8 +29,8 @@ from drawn import (NEIGHBOUR, TENANT, USER, brief, can_write, draw_call, new_clu
 from tallytest import RAW, run, seed, wait_for
 from tallytest.client import Client, acting_as
 from tallytest.conditions import CLIENTS, FORCED_WAITS, NODES, STORES, contents, deal, draw_size
-from tallytest.files import (APPEND, CREATE, RENAME_NOREPLACE, exchange, fork, get, join, outcome,
-                             put, rename2)
+from tallytest.files import (APPEND, CREATE, RENAME_NOREPLACE, exchange, fork, get, join, opened,
+                             outcome, put, rename2)
 from tallytest.mount import CAN_RESEND, VALUE_MAX
 
 STEPS = int(os.environ.get("TEST_STEPS") or 1000)
@@ -669,3 +669,28 @@ def test_a_prefix_cannot_probe_hidden_names(sandbox, kind):
         while (event := EVENT.unpack(feed.read(EVENT.size)))[5] < revision:
             assert event[1] == PROGRESS
         assert event[1] == PROGRESS and event[7] < revision - 1
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("is_dormant", [False, True])
+def test_a_descriptor_does_not_revive_a_name_after_a_hidden_rename(sandbox, is_dormant):
+    cluster = new_cluster(sandbox, 1, "disk", 0).start()
+    node = cluster[1]
+    node.tally("mkdir", "unlisted", "--perm", "0711")
+    node.tally("mkdir", "unlisted/old")
+    node.api.post("set", {"key": "unlisted/old/file", "value": "1"})
+    mount = start_mount(cluster, node, "mount", "owner").wait_until_caching()
+    old = mount.path / "keys/unlisted/old"
+    os.chdir(old)
+    assert get("file") == b"1"
+    if is_dormant:
+        wait_for(lambda: all(node.api.post("set", {"key": "unlisted/busy", "value": "x"})
+                             for _ in range(50)) and "caching paused" in mount.log(), "dormancy")
+    node.api.post("fs/rename", {"from": "unlisted/old", "to": "unlisted/new"})
+    for value in "22", "333":
+        node.api.post("set", {"key": "unlisted/new/file", "value": value})
+        with opened(mount, os.O_RDONLY) as fd:
+            os.fsync(fd)
+        os.stat(".")
+        assert outcome(os.stat, old) == "ENOENT"
+        assert get("file") == value.encode()
