@@ -15,6 +15,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/certificate.h \
 	daemon/api/cors.c \
 	daemon/api/cors.h \
+	daemon/api/credential.c \
+	daemon/api/credential.h \
 	daemon/api/headers.c \
 	daemon/api/headers.h \
 	daemon/api/past_read.c \

@@ -119,6 +119,8 @@ libfs_a_SOURCES = \
 	fs/util/signals.h \
 	fs/util/tree.c \
 	fs/util/tree.h \
+	fs/virtual/credential.c \
+	fs/virtual/credential.h \
 	fs/virtual/ctl.c \
 	fs/virtual/ctl.h \
 	fs/virtual/ctl_command.c \

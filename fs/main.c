@@ -11,6 +11,7 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/param.h>
@@ -75,10 +76,23 @@ static int connect_remote(const struct fs *fs, const struct options *opts,
 	    out, msg);
 }
 
+/* A mount of a subdirectory has no ctl/, and does not vouch for its users. */
+static char *describe_settings(const struct options *opts)
+{
+	char *key_file, *text;
+
+	if (!opts->keyfile || opts->subdir_space)
+		return NULL;
+	key_file = tally_absolute_path(opts->keyfile);
+	text = tally_format("%s\n%s", key_file, opts->source);
+	free(key_file);
+	return text;
+}
+
 static int fs_init(
     struct fs *fs, const struct options *opts, struct tally_errmsg *msg)
 {
-	char holder[LOCK_NAME_MAX + 1], host[LOCK_NAME_MAX / 2] = "";
+	char *holder;
 	int err;
 
 	*fs = (struct fs){.show = opts->show,
@@ -95,8 +109,8 @@ static int fs_init(
 	err = connect_remote(fs, opts, &fs->remote, msg);
 	if (err)
 		return err;
-	(void)gethostname(host, sizeof(host) - 1);
-	(void)snprintf(holder, sizeof(holder), "%s:%s", host, opts->mountpoint);
+	fs->settings = describe_settings(opts);
+	holder = tally_holder_name(opts->mountpoint);
 	for (unsigned space = SPACE_KEYS; opts->coherent && space < SPACES;
 	     space++)
 		fs->cache[space] = invalidation_map_new();
@@ -110,6 +124,7 @@ static int fs_init(
 	fs->removals = removals_new();
 	fs->trimmer = trimmer_new(fs);
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
+	free(holder);
 	/* The number of blocked requests bounds the queue. */
 	fs->grant_pool = job_pool_new(&(struct job_pool_opts){.name = "grant",
 	    .threads_max = GRANT_THREADS,
@@ -145,6 +160,7 @@ static void fs_fini(struct fs *fs)
 		invalidation_map_free(fs->cache[space]);
 	}
 	remote_free(fs->remote);
+	free(fs->settings);
 }
 
 /* --- checks before mounting */

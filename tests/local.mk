@@ -177,6 +177,7 @@ EXTRA_DIST += \
 	tests/guides/begin \
 	tests/guides/newcomer \
 	tests/guides/runbook \
+	tests/guides/team_tour \
 	tests/guides/transcript.py \
 	tests/integ/libtally_api.c \
 	tests/integ/ui_support.py \

@@ -51,6 +51,7 @@ SHAPES = {
         value?, target?, size?, mode?, uid?, gid?, rdev?, mtime_ns?, atime_ns?, expires_at_ms?,
         xattrs?: [{name: bytes, value}], revision?, version?, entries?, digest?: bytes, origin?: string, chunks?: bytes, fixed?: boolean}""",
     "LOCK": """{kind: flock|posix, type: shared|exclusive, granted, session, owner, pid, wait, fence?,
+        age?: integer, user?: bytes, command?: bytes,
         start?, end?, holder?: bytes, revoked?: boolean, space?, key?, ino?: string}""",
     "MANIFEST": """{id, label, state: complete|corrupt|unreadable|'not encrypted', error?: string,
         incremental?, parent?, tenant?,

@@ -84,6 +84,7 @@ static void add_users(const struct request *r, struct json_writer *line)
 	else if (claim->is_set && (!c->has_user || claim->uid != user))
 		json_u64(line, "claimed_uid", claim->uid);
 	add_nonempty(line, "claimed_user", claim->name);
+	add_nonempty(line, "sudo_user", r->headers.sudo_user);
 }
 
 /* Begin a line with the identity of the client. */

@@ -14,16 +14,21 @@
  *
  * An API key with an owner is the exception to both. Whatever its connection
  * and headers say, it has the credentials of that user, and passes the same
- * checks as that user on the socket. */
+ * checks as that user on the socket.
+ *
+ * A user's credential (credential.h) stands for its API key, but its holder is
+ * not trusted to name anyone, and is always subject to file modes. */
 #include <config.h>
 
 #include "daemon/api/auth.h"
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "daemon/api/credential.h"
 #include "daemon/api/revocation.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/service/key_use.h"
@@ -94,7 +99,7 @@ static int check_key_address(struct request *r, struct tally_bytes allow)
 
 static int fail_key(struct request *r, int err)
 {
-	if (err == TALLY_EAUTH)
+	if (err == TALLY_EAUTH && !*r->msg.text)
 		return request_fail(r, err,
 		    "the API key is disabled; an administrator can enable it with `tally key enable`");
 	if (err != TALLY_ENOTFOUND)
@@ -163,6 +168,49 @@ static int select_tenant(struct request *r)
 	return 0;
 }
 
+/* Verify the API key or the credential in the Authorization header. */
+static int authenticate(struct request *r, struct store_txn *t,
+    struct stored_key *out_key, struct credential *out_credential)
+{
+	struct client *c = &r->client;
+	int err;
+
+	if (!credential_parse_id(r->headers.authorization, &c->key))
+		return key_authenticate(
+		    t, r->headers.authorization, &c->key, out_key);
+	c->has_credential = true;
+	err = credential_verify(r, t, out_credential);
+	return err ? err : key_find_usable(t, c->key, out_key);
+}
+
+static bool names_users(const struct request *r)
+{
+	const struct request_headers *h = &r->headers;
+
+	return h->caller.p || h->holder.p || h->reader.p || h->user.is_set ||
+	       h->modes_checked || http_req_header(r->http, "x-tally-owner").p;
+}
+
+/* Take from a credential what a mount would have sent in headers. */
+static int apply_credential(struct request *r, const struct credential *from)
+{
+	struct client *c = &r->client;
+
+	if (names_users(r))
+		return request_fail(r, TALLY_EPERM,
+		    "a credential names its user; omit the headers that name one, and X-Tally-Modes");
+	r->headers.caller = from->caller;
+	r->headers.user.name = from->user;
+	c->credential_expires_ms = from->issued_ms + CREDENTIAL_LIFETIME_MS;
+	/* An administrator could create keys, and select other tenants. */
+	c->role = MIN(c->role,
+	    from->is_read_only ? CONF_ROLE_READONLY : CONF_ROLE_READWRITE);
+	/* Only root can download a backup from a mount. */
+	if (from->is_read_only || !(r->op->flags & OP_BACKUP_GROUP))
+		c->key_backs_up = false;
+	return 0;
+}
+
 static int identify_key(struct request *r)
 {
 	static const enum conf_role roles[] = {
@@ -170,6 +218,7 @@ static int identify_key(struct request *r)
 	    [APIKEY_READWRITE] = CONF_ROLE_READWRITE,
 	    [APIKEY_ADMIN] = CONF_ROLE_ADMIN};
 	struct client *c = &r->client;
+	struct credential credential = {0};
 	struct query_scope tenant;
 	struct stored_key key;
 	struct store_txn *t;
@@ -188,11 +237,11 @@ static int identify_key(struct request *r)
 	c->key_may_be_revoked = trust != KEYS_CONFIRMED;
 	err = host_snapshot_latest(r->host, &t);
 	if (!err)
-		err = key_authenticate(
-		    t, r->headers.authorization, &c->key, &key);
+		err = authenticate(r, t, &key, &credential);
 	if ((err == TALLY_ENOTFOUND || err == TALLY_EAUTH) &&
 	    c->key_may_be_revoked &&
-	    key_parse_id(r->headers.authorization, &c->key))
+	    (c->has_credential ||
+		key_parse_id(r->headers.authorization, &c->key)))
 		return revocation_fail_unconfirmed(r);
 	if (err == TALLY_ENOTFOUND || err == TALLY_EAUTH)
 		metrics_add(METRIC_AUTH_FAILURES, 1);
@@ -216,6 +265,8 @@ static int identify_key(struct request *r)
 	c->data_rate = tenant.max[QUOTA_RATE];
 	c->event_rate = tenant.max[QUOTA_EVENT_RATE];
 	err = check_key_tenant(r);
+	if (!err && c->has_credential)
+		err = apply_credential(r, &credential);
 	if (!err)
 		err = select_tenant(r);
 	if (!err)
@@ -368,6 +419,22 @@ static int identify_caller(struct request *r)
 	return 0;
 }
 
+/* Give the holder of a credential the rights that its user has in the control
+ * files of the mount, whatever the connection. */
+static int identify_credential_user(struct request *r)
+{
+	struct client *c = &r->client;
+	const int err = parse_caller(r, &c->caller);
+
+	r->headers.user.is_set = c->names_caller = true;
+	r->headers.user.uid = c->uid = c->caller.uid;
+	c->gid = c->caller.gid;
+	c->role = MIN(c->role, r->host->opts.conf->socket_role);
+	c->caller.flags = CMD_CALLER_UNPRIVILEGED | CMD_CALLER_CHECK_MODES |
+			  CMD_CALLER_OWNS_PARENTS | CMD_CALLER_FOREIGN;
+	return err;
+}
+
 /* Choose the default owner of an API key's new entries, which grants no rights.
  * It must not be nobody, since untrusted services run as that user. */
 static int identify_owner(struct request *r)
@@ -492,6 +559,8 @@ static int identify(struct request *r)
 	c->role = is_admin ? CONF_ROLE_ADMIN : listener_role(conf, peer);
 	if (!err && r->headers.authorization.p)
 		err = identify_key(r);
+	if (!err && c->has_credential)
+		return identify_credential_user(r);
 	if (!err)
 		err = identify_owner(r);
 	if (err)
@@ -538,6 +607,14 @@ static int refuse_role(struct request *r, enum conf_role needed)
 		    "create one with `tally key create` and send it as \"Authorization: Bearer KEY\"");
 	if (c->has_key && r->op->flags & OP_BACKUP_KEY)
 		return auth_refuse_backups(r);
+	if (c->has_credential)
+		return request_fail(r, TALLY_EPERM,
+		    "%s requires the role %s, and the host's mount gives this user the role %s; %s",
+		    r->op->name, conf_role_name(needed),
+		    conf_role_name(c->role),
+		    needed == CONF_ROLE_ADMIN
+			? "run it as root on a node"
+			: "check whether the mount, its API key or socket_role is read-only");
 	if (c->has_key && !c->names_caller)
 		return request_fail(r, TALLY_EPERM,
 		    "%s requires the role %s, and this API key has the role %s",
@@ -603,6 +680,13 @@ static bool is_group_checked_elsewhere(const struct request *r)
 		   : r->client.names_owners && r->headers.modes_checked;
 }
 
+static bool names_unverified_user(const struct client *c)
+{
+	if (c->has_credential || c->key_uid)
+		return false;
+	return c->names_caller && !c->names_owners;
+}
+
 /* The named user is unverified, and so cannot own anything. */
 static int check_unverified_owner(struct request *r)
 {
@@ -631,7 +715,7 @@ static int check_owner(struct request *r)
 		    ", and cannot give an entry to user %" PRIu64
 		    "; do not set or preserve owners",
 		    c->key_uid, a->uid);
-	if (c->names_caller && !c->names_owners && !c->key_uid)
+	if (names_unverified_user(c))
 		return check_unverified_owner(r);
 	if (a->has_uid && !is_privileged && a->uid != c->uid)
 		return request_fail(r, TALLY_EPERM,

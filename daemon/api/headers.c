@@ -18,6 +18,7 @@ enum header {
 	H_OWNER,      /* likewise */
 	H_USER,
 	H_UMASK,
+	H_SUDO_USER,
 	H_FENCE,
 	H_JOB_FENCE,
 	H_ABANDONED,
@@ -53,6 +54,8 @@ static const struct {
     [H_USER] = {"X-Tally-User", 0,
 	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and accompanied by an API key"},
     [H_UMASK] = {"X-Tally-Umask", 0, "an octal number up to 777"},
+    [H_SUDO_USER] = {"X-Tally-Sudo-User", 0,
+	"a name of at most 63 bytes, without ':' or '/'"},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
     [H_JOB_FENCE] = {"X-Tally-Job-Fence", 0, "the number of a session"},
     [H_ABANDONED] = {"X-Tally-Abandoned", 0, "a number"},
@@ -104,15 +107,20 @@ static bool parse_fence(struct tally_bytes v, struct cmd_fence *f)
 }
 
 /* Without ':' and '/', a name cannot imitate another author's text. */
+static bool is_user_name(struct tally_bytes v)
+{
+	if (v.len > HISTORY_CLAIM_NAME_MAX)
+		return false;
+	return !v.len || (!memchr(v.p, ':', v.len) && !memchr(v.p, '/', v.len));
+}
+
 static bool parse_user(struct tally_bytes v, struct history_claim *out)
 {
 	uint64_t uid;
 
 	if (!args_parse_u64(tally_bytes_cut(&v, ':'), 10, &uid))
 		return false;
-	if (uid > UINT32_MAX || v.len > HISTORY_CLAIM_NAME_MAX)
-		return false;
-	if (v.len && (memchr(v.p, ':', v.len) || memchr(v.p, '/', v.len)))
+	if (uid > UINT32_MAX || !is_user_name(v))
 		return false;
 	*out = (struct history_claim){
 	    .is_set = true, .uid = (uint32_t)uid, .name = v};
@@ -150,6 +158,9 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 	case H_UMASK:
 		return h->has_umask =
 			   args_parse_u64(v, 8, &h->umask) && h->umask <= 0777;
+	case H_SUDO_USER:
+		h->sudo_user = v;
+		return v.len && is_user_name(v);
 	case H_FENCE:
 		return parse_fence(v, &h->fence);
 	case H_JOB_FENCE:

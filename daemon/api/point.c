@@ -181,3 +181,47 @@ int request_fail_range(struct request *r, const char *text)
 
 	return err ? err : fail_range(&w, text, "is out of range", &r->msg);
 }
+
+/* Report whether a tenant's revision is listed with this time, which is rounded
+ * up to a millisecond. */
+static bool is_listed_at(
+    struct store_txn *t, uint32_t tenant, uint64_t revision, int64_t time_ns)
+{
+	struct history_change c;
+
+	if (history_change_get(t, tenant, (struct history_id){revision, 0}, &c))
+		return false;
+	return c.time_ns <= time_ns && c.time_ns > time_ns - NS_PER_MS;
+}
+
+int point_include_listed(struct store_txn *t, const struct edit_scope *scope,
+    const char *text, uint64_t *after)
+{
+	const uint64_t last = *after;
+	struct edit_reader reader;
+	struct point_spec spec;
+	uint64_t from = last;
+	int err;
+
+	if (!text || !point_parse(text, &spec) || spec.kind != POINT_TIME)
+		return 0;
+	if (spec.time_ns % NS_PER_MS ||
+	    !is_listed_at(t, scope->tenant, last, spec.time_ns))
+		return 0;
+	err = edit_rewind(t, scope, &from);
+	if (err)
+		return err;
+	edit_reader_init(&reader, t, scope, from, store_state(t)->revision);
+	while (
+	    !(err = edit_reader_next(&reader)) && reader.edit.start <= last) {
+		const struct history_edit *e = &reader.edit;
+
+		if (is_listed_at(t, scope->tenant, e->start, spec.time_ns))
+			*after = MIN(*after, e->start - 1);
+		if (e->first &&
+		    is_listed_at(t, scope->tenant, e->last, spec.time_ns))
+			*after = MIN(*after, e->first - 1);
+	}
+	edit_reader_fini(&reader);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}

@@ -12,6 +12,7 @@
 #define TALLY_DAEMON_API_POINT_H
 
 #include "daemon/api/request.h"
+#include "fsm/history/history_edit.h"
 #include "wire/api/point.h"
 
 struct resolved_point {
@@ -36,6 +37,13 @@ int point_resolve(struct store_txn *t, uint32_t tenant, const char *text,
  * in text, and state the range in msg. May return a store error instead. */
 int point_fail_range(struct store_txn *t, uint32_t tenant, const char *text,
     struct tally_errmsg *msg);
+
+/* A listing shows an edit at the time of its last change. Lower *after, to
+ * which the point in text has resolved, so that it precedes the changes and the
+ * whole edits in scope that are listed with exactly that time. Returns 0 or a
+ * store error. This reads whole edits, so it is for a job's thread. */
+int point_include_listed(struct store_txn *t, const struct edit_scope *scope,
+    const char *text, uint64_t *after) TALLY_MUST_CHECK;
 
 /* Get the part of its tenant's history that r's client may see. On the thread
  * that owns t. */

@@ -527,14 +527,20 @@ static struct history_claim mount_user(const struct request *r)
 	return (struct history_claim){.is_set = true, .uid = (uint32_t)uid};
 }
 
+/* Add what the client says about its user to the name of the node. */
 static void add_claim(struct request *r, struct cmd_caller *caller)
 {
-	const struct history_claim claim =
+	struct history_claim claim =
 	    r->headers.user.is_set ? r->headers.user : mount_user(r);
 	struct tally_buf node = tally_buf(UINT8_MAX);
 
+	if (!r->client.has_key)
+		claim =
+		    (struct history_claim){.is_set = r->headers.sudo_user.len,
+			.uid = caller->author_uid};
 	if (!claim.is_set)
 		return;
+	claim.sudo_user = r->headers.sudo_user;
 	tally_buf_put(&node, caller->node.p, caller->node.len);
 	history_claim_encode(&claim, &node);
 	if (!node.err)
@@ -545,45 +551,47 @@ static void add_claim(struct request *r, struct cmd_caller *caller)
 struct tally_bytes propose_idempotency_key(struct request *r)
 {
 	const struct common_args *a = &r->args.common;
+	const struct tally_bytes key =
+	    a->has_id ? a->id : r->headers.idempotency_key;
 	const uint32_t uid = mount_user(r).uid;
 	uint8_t salt[crypto_generichash_KEYBYTES_MIN] = {0}, hash[CMD_HASH_LEN];
 
 	/* A mount's own keys are unique. */
-	if (!a->has_id)
-		return r->headers.idempotency_key;
+	if (!a->has_id && !r->client.has_credential)
+		return key;
 	/* Root holds the API key, and may repeat the write without
 	 * the mount. */
-	if (uid == 0)
-		return a->id;
-	if (!a->id.len || !r->client.has_key)
-		return a->id;
+	if (uid == 0 || !key.len || !r->client.has_key)
+		return key;
 	put_le32(salt, uid);
 	(void)crypto_generichash(
-	    hash, sizeof(hash), a->id.p, a->id.len, salt, sizeof(salt));
+	    hash, sizeof(hash), key.p, key.len, salt, sizeof(salt));
 	return arena_copy(&r->arena, tally_bytes(hash, sizeof(hash)));
 }
 
 void propose_set_author(struct request *r, struct cmd_caller *caller)
 {
-	const struct http_peer *cluster = http_req_peer(r->http);
+	const struct http_peer *peer = http_req_peer(r->http);
 	const struct client *c = &r->client;
 	const struct node *node = r->host->parts.node;
 	char name[MAX((int)USER_NAME_MAX, (int)NET_TEXT_MAX)];
 
 	caller->key_id = c->caller.key_id;
-	caller->author_uid = c->has_user ? c->user : cluster->uid;
+	caller->author_uid = c->has_user ? c->user : peer->uid;
 	caller->node = tally_bytes_str(
 	    node && *node_name(node) ? node_name(node) : "unnamed");
 	caller->name = c->key_name;
-	if (c->has_key) {
-		add_claim(r, caller);
-		return;
+	if (!c->has_key) {
+		if (peer->is_unix)
+			user_name(caller->author_uid, name);
+		else
+			net_text(c->address, name);
+		caller->name = arena_copy(&r->arena, tally_bytes_str(name));
 	}
-	if (cluster->is_unix)
-		user_name(caller->author_uid, name);
-	else
-		net_text(c->address, name);
-	caller->name = arena_copy(&r->arena, tally_bytes_str(name));
+	/* An address is the same author on every node. */
+	if (!c->has_key && !peer->is_unix)
+		caller->node = tally_bytes("", 1);
+	add_claim(r, caller);
 }
 
 int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)

@@ -35,6 +35,7 @@ struct request_headers {
 	struct tally_bytes tenant;
 	struct tally_bytes idempotency_key;
 	struct history_claim user; /* X-Tally-User */
+	struct tally_bytes sudo_user;
 	struct tally_bytes range;
 	struct tally_bytes if_range;
 	struct cmd_fence fence;
@@ -72,6 +73,10 @@ struct client {
 	uint64_t key_revision;
 	uint64_t data_rate; /* limits of its tenant per second; 0 = none */
 	uint64_t event_rate;
+	/* It has presented a user's credential in place of the API key. The
+	 * headers "caller" and "user" then come from that; see credential.h. */
+	bool has_credential;
+	int64_t credential_expires_ms; /* on the cluster's clock */
 
 	/* The verified local user: the socket's peer, or the user that root or
 	 * the daemon's user acts for. A client on TCP has none. */

@@ -44,7 +44,8 @@ struct rotation {
 	bool has_news; /* signalled since the last pass began */
 	bool is_stopping;
 	struct keyring_stamp stamp; /* of the keyring */
-	tally_msec since_ms;        /* when the current secret was adopted */
+	struct rotation_keys credential_keys;
+	tally_msec since_ms; /* when the current secret was adopted */
 	struct transport_req *offers[MSG_MEMBERS_MAX];
 	unsigned noffers;
 	struct member members[MSG_MEMBERS_MAX];
@@ -73,6 +74,25 @@ struct transport_secrets rotation_secrets(const struct keyring *keyring)
 
 	return (struct transport_secrets){
 	    s->key, (const uint8_t *)s->old, s->nold};
+}
+
+static void derive_credential_keys(struct rotation *r)
+{
+	const struct keyring_state *s = &r->keyring->state;
+	struct rotation_keys *out = &r->credential_keys;
+
+	*out = (struct rotation_keys){
+	    .generation = s->generation, .count = 1U + s->nold};
+	for (unsigned i = 0; i < out->count; i++)
+		(void)crypto_kdf_derive_from_key(out->keys[i], SECRET_LEN, 1,
+		    "tallyusr", i ? s->old[i - 1] : s->key);
+}
+
+void rotation_credential_keys(struct rotation *r, struct rotation_keys *out)
+{
+	(void)pthread_mutex_lock(&r->lock);
+	*out = r->credential_keys;
+	(void)pthread_mutex_unlock(&r->lock);
 }
 
 /* --- Members */
@@ -147,6 +167,7 @@ static int adopt(
 	(void)pthread_mutex_lock(&r->lock);
 	if (err)
 		return err;
+	derive_credential_keys(r);
 	secrets = rotation_secrets(r->keyring);
 	transport_set_secrets(r->transport, &secrets, s->is_emergency);
 	if (memcmp(stamp.id, r->stamp.id, KEYRING_ID_LEN) != 0) {
@@ -444,6 +465,7 @@ int rotation_start(struct keyring *keyring, struct transport *transport,
 	r->transport = transport;
 	r->cluster = cluster;
 	r->stamp = keyring_stamp(&keyring->state);
+	derive_credential_keys(r);
 	r->since_ms = tally_clock_mono_ms();
 	(void)pthread_mutex_init(&r->lock, NULL);
 	tally_cond_init(&r->wake);
@@ -471,5 +493,6 @@ void rotation_free(struct rotation *r)
 		return;
 	(void)pthread_cond_destroy(&r->wake);
 	(void)pthread_mutex_destroy(&r->lock);
+	sodium_memzero(&r->credential_keys, sizeof(r->credential_keys));
 	free(r);
 }

@@ -43,12 +43,23 @@ struct rotation_job {
 /* Return the keyring's secrets in the form that the transport takes. */
 struct transport_secrets rotation_secrets(const struct keyring *keyring);
 
+/* Keys for another purpose, derived from the secrets that are accepted. */
+struct rotation_keys {
+	uint64_t generation; /* of the keyring */
+	unsigned count;
+	uint8_t keys[1 + KEYRING_OLD_MAX]
+		    [SECRET_LEN]; /* the current one first */
+};
+
 /* Start the thread, which has exclusive use of keyring until rotation_stop. */
 int rotation_start(struct keyring *keyring, struct transport *transport,
     struct cluster *cluster, struct rotation **out) TALLY_MUST_CHECK;
 /* Join the thread; call before cluster_stop, without a job. r may be NULL. */
 void rotation_stop(struct rotation *r);
 void rotation_free(struct rotation *r); /* after transport_stop */
+
+/* Get the keys that authenticate the credentials of users. Any thread. */
+void rotation_credential_keys(struct rotation *r, struct rotation_keys *out);
 
 /* Handle MSG_SECRET. Peer thread. */
 void rotation_on_request(struct rotation *r, struct transport_req *req);

@@ -106,6 +106,28 @@ int key_find_root(struct store_txn *t, struct key_id id, struct stored_key *out)
 	return err ? err : key_follow_alias(t, out);
 }
 
+/* Replace a key or alias by its root key, and check that it may be used. */
+static int key_admit(struct store_txn *t, struct stored_key *key)
+{
+	int err = key_follow_alias(t, key);
+
+	/* The deletion of a tenant removes its keys last. */
+	if (!err && !tally_tenant_is_default(key->record.tenant))
+		err = tenant_get_active(
+		    t, key->record.tenant, &(struct fsm_tenant){0});
+	if (err == TALLY_ENOTENANT)
+		return TALLY_ENOTFOUND;
+	return !err && key->state == KEY_DISABLED ? TALLY_EAUTH : err;
+}
+
+int key_find_usable(
+    struct store_txn *t, struct key_id id, struct stored_key *out_root)
+{
+	const int err = key_find(t, id, out_root);
+
+	return err ? err : key_admit(t, out_root);
+}
+
 int key_authenticate(struct store_txn *t, struct tally_bytes text,
     struct key_id *out_id, struct stored_key *out_root)
 {
@@ -119,15 +141,7 @@ int key_authenticate(struct store_txn *t, struct tally_bytes text,
 	err = key_find(t, *out_id, out_root);
 	if (!err && sodium_memcmp(hash, out_root->record.hash, sizeof(hash)))
 		err = TALLY_ENOTFOUND;
-	if (!err)
-		err = key_follow_alias(t, out_root);
-	/* The deletion of a tenant removes its keys last. */
-	if (!err && !tally_tenant_is_default(out_root->record.tenant))
-		err = tenant_get_active(
-		    t, out_root->record.tenant, &(struct fsm_tenant){0});
-	if (err == TALLY_ENOTENANT)
-		return TALLY_ENOTFOUND;
-	return !err && out_root->state == KEY_DISABLED ? TALLY_EAUTH : err;
+	return err ? err : key_admit(t, out_root);
 }
 
 static int walk(

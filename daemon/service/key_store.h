@@ -55,6 +55,9 @@ int key_find_revoked(struct store_txn *t, struct key_id id,
  * with TALLY_EAUTH if that is disabled. */
 int key_authenticate(struct store_txn *t, struct tally_bytes text,
     struct key_id *out_id, struct stored_key *out_root) TALLY_MUST_CHECK;
+/* Likewise for a key or alias that has been verified in another way. */
+int key_find_usable(struct store_txn *t, struct key_id id,
+    struct stored_key *out_root) TALLY_MUST_CHECK;
 /* Visit the active and disabled root keys until on_key returns nonzero, and
  * return that. */
 int key_list(struct store_txn *t, key_fn on_key, void *arg) TALLY_MUST_CHECK;

@@ -58,6 +58,7 @@ struct fs {
 	struct virtual_hidden *hidden;
 	struct watches *watches;
 
+	char *settings; /* the value of TALLY_MOUNT_SETTINGS, or NULL */
 	struct fs_show show;
 	uint32_t uid; /* owner of virtual files */
 	uint32_t gid;

@@ -23,6 +23,7 @@
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/signals.h"
 #include "fs/util/tree.h"
+#include "fs/virtual/credential.h"
 #include "fs/virtual/ctl_file.h"
 #include "fs/virtual/log_file.h"
 #include "fs/virtual/past.h"
@@ -39,6 +40,7 @@ static const struct inode_ops *const virtual_types[TREE_WATCH + 1] = {
     [TREE_TOPICS] = &topic_dir_ops,
     [TREE_TOPIC] = &topic_ops,
     [TREE_CTL] = &ctl_ops,
+    [TREE_CREDENTIAL] = &credential_ops,
     [TREE_DATA] = &virtual_archive_ops,
     [TREE_LOG] = &log_file_ops,
     [TREE_POINT_LINK] = &past_link_ops,

@@ -7,15 +7,18 @@
 #include "fs/fuse/ops_priv.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
 
 #include "base/job.h"
 #include "base/mem.h"
+#include "client/client.h"
 #include "fs/core/barrier.h"
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
+#include "fs/util/signals.h"
 
 /* A blocking request, which outlives its call of the FUSE handler. */
 struct ops_blocked {
@@ -213,12 +216,27 @@ static bool ops_lock_ends_earlier(
 	return locks_holder(l, rq) != rq->uid;
 }
 
+/* The mount requests every lock as itself, so the daemon cannot know these. */
+static void name_holder(struct lock_request *rq)
+{
+	struct remote_holder *holder = &rq->holder;
+	char user[TALLY_USER_NAME_MAX];
+
+	tally_lookup_user(rq->uid, user);
+	if (!*user)
+		(void)snprintf(user, sizeof(user), "%u", (unsigned)rq->uid);
+	lock_set_label(holder->user, tally_bytes_str(user));
+	signals_process_name(
+	    (pid_t)rq->pid, holder->command, sizeof(holder->command));
+}
+
 static void ops_lock_acquire(
     struct ops_call *o, struct handle *h, struct lock_request *rq, bool blocks)
 {
 	/* Few programs check an unlock, so the next lock reports its loss. */
 	int err = handle_check(&o->c, h, true);
 
+	name_holder(rq);
 	if (!err && !handle_is_writable(h)) /* otherwise open(2) has checked */
 		err = ops_check_writer(o, h->inode);
 	if (!err)

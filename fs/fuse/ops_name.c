@@ -28,6 +28,7 @@
 #include "fs/core/trimmer.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
+#include "fs/virtual/credential.h"
 
 static double seconds(unsigned ms)
 {
@@ -556,6 +557,8 @@ static int query_xattr(struct ops_call *o, fuse_ino_t id, struct xattr_query *q)
 	}
 	if (q->name && strcmp(q->name, TALLY_MOUNT_PATH) == 0)
 		return query_path(o, id, &q->value);
+	if (q->name && strcmp(q->name, TALLY_MOUNT_SETTINGS) == 0)
+		return credential_describe(o->fs, id, &q->value);
 	return ops_run(o, id, OPS_BY_ANY, do_getxattr, q);
 }
 

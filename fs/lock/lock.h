@@ -25,6 +25,7 @@
 #ifndef TALLY_FS_LOCK_LOCK_H
 #define TALLY_FS_LOCK_LOCK_H
 
+#include "fs/rpc/remote_lock.h"
 #include "fs/util/caller.h"
 #include "wire/record/lock.h"
 
@@ -50,6 +51,7 @@ struct lock_request {
 	uint64_t end; /* inclusive */
 	uint32_t pid; /* only reported, by F_GETLK and in messages */
 	uint32_t uid;
+	struct remote_holder holder;
 	bool shared;
 };
 

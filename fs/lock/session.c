@@ -263,6 +263,7 @@ struct remote_lock session_call(
 	    .end = rq->end,
 	    .wait = wait,
 	    .pid = rq->pid,
+	    .holder = rq->holder,
 	    .shared = rq->shared};
 }
 

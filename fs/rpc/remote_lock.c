@@ -34,6 +34,10 @@ static void lock_target(struct remote_target *t, const char *op_name,
 	remote_target_option(t, "wait", l->wait);
 	remote_target_option(t, "reclaim", l->reclaim);
 	remote_target_option(t, "pid", l->pid);
+	if (*l->holder.user)
+		remote_target_text(t, "user", l->holder.user);
+	if (*l->holder.command)
+		remote_target_text(t, "command", l->holder.command);
 }
 
 /* Send a request, and finalize t. On success, the caller deletes the JSON

@@ -19,6 +19,12 @@ int remote_session_renew(struct remote *r, struct caller *c, uint64_t session,
 int remote_session_close(struct remote *r, struct caller *c, uint64_t session,
     unsigned deadline_ms) TALLY_MUST_CHECK;
 
+/* Who requests a lock, for listings. Either name may be empty. */
+struct remote_holder {
+	char user[LOCK_LABEL_MAX + 1];
+	char command[LOCK_LABEL_MAX + 1];
+};
+
 struct remote_lock {
 	uint64_t session;
 	enum lock_kind kind;
@@ -30,6 +36,7 @@ struct remote_lock {
 	uint64_t wait;    /* ID under which to queue the request; 0 = do not */
 	uint64_t reclaim; /* the expired session that held the lock, or 0 */
 	uint32_t pid;
+	struct remote_holder holder;
 	bool shared;
 	bool is_removed;         /* see remote_lock_fall_back() */
 	const char *idempotency; /* NULL = generate a key */

@@ -67,3 +67,17 @@ bool signals_get_umask(pid_t thread, mode_t *out)
 {
 	return thread && proc_is_ours() && tally_env_umask(thread, out);
 }
+
+void signals_process_name(pid_t pid, char *out, size_t size)
+{
+	char path[32];
+	FILE *comm;
+
+	(void)snprintf(path, sizeof(path), "/proc/%d/comm", (int)pid);
+	comm = proc_is_ours() ? fopen(path, "re") : NULL;
+	if (!comm || !fgets(out, (int)size, comm))
+		*out = '\0';
+	out[strcspn(out, "\n")] = '\0';
+	if (comm)
+		(void)fclose(comm);
+}

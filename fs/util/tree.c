@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/file.h"
 #include "wire/api/op.h"
 #include "wire/api/point.h"
 
@@ -160,6 +161,8 @@ static const struct tree_row tree_fixed[] = {
     {"events/*", TREE_TOPIC, 0644, TREE_NOTHING, NULL, NULL, 0},
     DIR("ctl", TREE_DIR),
     {"ctl/last_error", TREE_FILE, 0444, TREE_LAST_ERROR, NULL, NULL, 0},
+    {TALLY_MOUNT_CREDENTIAL, TREE_CREDENTIAL, 0666, TREE_NOTHING, NULL, NULL,
+	0},
     DIR("watch", TREE_WATCHES),
     README("watch/", tree_watch_text),
     {"watch/*", TREE_WATCH, 0444, TREE_NOTHING, NULL, NULL, 0},
@@ -480,6 +483,7 @@ bool tree_is_dir(const struct tree_row *row)
 	case TREE_LINK:
 	case TREE_POINT_LINK:
 	case TREE_CTL:
+	case TREE_CREDENTIAL:
 	case TREE_DATA:
 	case TREE_LOG:
 	case TREE_TOPIC:

@@ -27,6 +27,7 @@ enum tree_kind {
 	TREE_FILE,
 	TREE_LINK,
 	TREE_CTL,        /* control file */
+	TREE_CREDENTIAL, /* for the user who opens it; not listed */
 	TREE_DATA,       /* streamed */
 	TREE_LOG,        /* grows while it is open */
 	TREE_HISTORY,    /* any time or revision is a point, none is listed */

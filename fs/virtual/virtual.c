@@ -293,6 +293,8 @@ static int virtual_list(
 		if (row->kind == TREE_WATCH || row->kind == TREE_POINT ||
 		    row->kind == TREE_POINT_LINK || row->render == TREE_LABEL)
 			continue;
+		if (row->kind == TREE_CREDENTIAL) /* it would copy a secret */
+			continue;
 		if (tree_is_any(row))
 			err = list_ids(fs, c, dir, row, out);
 		else if (!(err = check_name(fs, c, dir, row, name)))

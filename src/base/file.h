@@ -61,6 +61,11 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
  * as /keys/a, and empty for the top. ESTALE if it has lost the name by which
  * the mount knows it. */
 #define TALLY_MOUNT_PATH "system.tally.path"
+/* An attribute of the root of a whole mount that has an API key: the absolute
+ * path of the key's file, a newline, and the mount's list of addresses. */
+#define TALLY_MOUNT_SETTINGS "system.tally.settings"
+/* The file below that root from which a user reads a credential. */
+#define TALLY_MOUNT_CREDENTIAL "ctl/credential"
 /* These are followed by the SESSION.TENANT of a lock. The first fences the
  * reader's process group. The second ends that, and stores what the group has
  * left in buffers. The value is empty, or TALLY_MOUNT_JOB_UNFENCED if the mount

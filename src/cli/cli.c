@@ -484,16 +484,9 @@ static const char *cli_tenant(struct cli *c)
 static int load_settings(
     struct cli *c, const struct tally_opts *given, struct tally_errmsg *msg)
 {
-	int err;
-
 	if (c->settings.source)
 		return 0;
-	err = tally_settings_init(&c->settings, given, 0, msg);
-	/* Any user may monitor the nodes, since that needs no API key. */
-	if (err == TALLY_EACCES && c->cmd->run == cli_health)
-		err = tally_settings_init(
-		    &c->settings, given, TALLY_SETTINGS_NO_KEY, msg);
-	return err;
+	return tally_settings_init(&c->settings, given, 0, msg);
 }
 
 static bool may_work_offline(const struct cli *c)
@@ -542,7 +535,15 @@ int cli_open(struct cli *c)
 	}
 	tally_settings_apply(&c->settings, &opts);
 	opts.tenant = c->tenant = cli_tenant(c);
+	/* Any user may monitor the nodes, since that needs no API key. */
+	if (c->cmd->run == cli_health && opts.key_file &&
+	    tally_key_is_forbidden(opts.key_file))
+		opts.key_file = NULL;
 	err = tally_open(&opts, &c->t, &msg);
+	if (err == TALLY_EACCES && may_work_offline(c)) {
+		c->t = tally_open_failing(err, &msg);
+		return CLI_DONE;
+	}
 	if (err == TALLY_EAUTH)
 		return cli_fail(c,
 		    c->given[CLI_KEY] ? "--api-key-file" : "TALLY_KEY", err,
@@ -658,10 +659,13 @@ static int cli_run_command(struct cli *c)
 		status = cli_redirect_input(c);
 	if (!status && c->call.op) {
 		cli_warn_of_zones(c);
-		cli_warn_of_since(c);
 		status = cli_substitute_input(c);
 	}
-	return status ? status : c->cmd->run(c);
+	if (!status)
+		status = c->cmd->run(c);
+	if (!status)
+		cli_sync_mount(c);
+	return status;
 }
 
 int cli_run(struct cli *c)

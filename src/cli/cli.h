@@ -11,6 +11,7 @@
 #ifndef TALLY_CLI_CLI_H
 #define TALLY_CLI_CLI_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -19,6 +20,7 @@
 #include <cjson/cJSON.h>
 
 #include "base/clock.h"
+#include "base/duration.h"
 #include "base/json_reader.h"
 #include "base/json_writer.h"
 #include "client/call.h"
@@ -157,6 +159,7 @@ struct cli_mount {
 	const char *word; /* that path, as it was typed */
 	char cluster[TALLY_CLUSTER_ID_MAX];
 	char tenant[TALLY_TENANT_MAX + 1];
+	char local[PATH_MAX]; /* a file of it that existed */
 };
 
 struct cli {
@@ -282,6 +285,8 @@ int cli_resolve_path(struct cli *c, const char **word,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Refuse c->mount unless it has the cluster and the tenant of c->t. */
 int cli_check_mount(struct cli *c);
+/* Have c->mount, if there is one, show what the command has changed. */
+void cli_sync_mount(const struct cli *c);
 /* Return true if a local path is in a namespace of a mount. */
 bool cli_is_in_store(const char *word);
 /* Return the full name of ./WORD, or NULL if that is not in a namespace of a
@@ -390,11 +395,6 @@ void cli_wait_begin(struct cli *c);
 /* Pause before retrying a request that failed with err. Return false instead if
  * the wait has lasted limit_ms. */
 bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms);
-
-/* --- history.c */
-
-/* Warn if the argument "since" of c->call is the listed time of an edit. */
-void cli_warn_of_since(const struct cli *c);
 
 /* --- backup.c */
 
@@ -622,6 +622,8 @@ int cli_load(struct cli *c);
 int cli_lock(struct cli *c);
 int cli_lock_release(struct cli *c);
 int cli_locks(struct cli *c);
+/* Format the age of a LOCK as one word, or return "-" for one that waits. */
+const char *cli_lock_age(const cJSON *lock, struct tally_duration_text *buf);
 int cli_loginfo(struct cli *c);
 int cli_logs(struct cli *c);
 int cli_ls(struct cli *c);

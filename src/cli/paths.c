@@ -139,6 +139,7 @@ static int ask_mount(const char *local, struct place *out)
 	    out->mount.cluster, sizeof(out->mount.cluster), "%s", cluster);
 	(void)snprintf(
 	    out->mount.tenant, sizeof(out->mount.tenant), "%s", tenant);
+	(void)snprintf(out->mount.local, sizeof(out->mount.local), "%s", local);
 	(void)snprintf(out->path, sizeof(out->path), "%s", rest);
 	return 0;
 }
@@ -317,4 +318,15 @@ int cli_check_mount(struct cli *c)
 	tally_response_fini(&response);
 	call_fini(&call);
 	return status;
+}
+
+void cli_sync_mount(const struct cli *c)
+{
+	const struct op *op = c->cmd->op ? op_find(c->cmd->op) : NULL;
+
+	if (!c->mount.word)
+		return;
+	/* The change is stored, so a mount that lags is no failure. */
+	if (c->cmd->run == cli_restore || (op && op->kind == OP_WRITE))
+		(void)getxattr(c->mount.local, TALLY_MOUNT_BARRIER, NULL, 0);
 }

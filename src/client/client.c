@@ -17,6 +17,7 @@
 #include "base/backoff.h"
 #include "base/env.h"
 #include "base/test_hooks.h"
+#include "wire/record/api_key.h"
 
 /* The least time that is left for the response to a repeated write, unless that
  * is more than half of the request's timeout. */
@@ -29,7 +30,9 @@ struct client_run {
 	struct tally_response *a;
 	tally_part_fn on_part;
 	void *arg;
-	const struct tally_key *key; /* may be NULL */
+	const struct tally_key *key;  /* may be NULL */
+	char *credential;             /* in place of key; may be NULL */
+	bool has_replaced_credential; /* that the last response refused */
 	struct tally_buf head;
 	struct tally_wait wait;
 	struct tally_source *source;  /* used by the last attempt */
@@ -158,7 +161,7 @@ static void client_put_user(
 	const uint32_t uid = call->caller
 				 ? (uint32_t)strtoul(call->caller, NULL, 10)
 				 : geteuid();
-	char name[CLIENT_USER_MAX];
+	char name[TALLY_USER_NAME_MAX];
 
 	/* The program has named one with tally_call_header. */
 	if (call->headers && strcasestr(call->headers, "X-Tally-User:"))
@@ -194,6 +197,29 @@ static void client_put_umask(const struct client_run *r, struct tally_buf *b)
 		tally_buf_printf(b, "X-Tally-Umask: %03o\r\n", (unsigned)mask);
 }
 
+/* Add the API key or credential, and say who presents it. */
+static void client_put_identity(struct client_run *r)
+{
+	const struct tally_request *call = r->call;
+	const char *key = r->key ? r->key->text : r->credential;
+	const char *sudo_user = tally_lookup_sudo_user();
+	struct tally_buf *b = &r->head;
+
+	if (sudo_user && !call->is_read && !r->t->is_mount)
+		tally_buf_printf(b, "X-Tally-Sudo-User: %s\r\n", sudo_user);
+	if (!key)
+		return;
+	tally_buf_printf(b, "Authorization: Bearer %s\r\n", key);
+	if (apikey_is_credential(tally_bytes_str(key))) /* it names its user */
+		return;
+	/* On the socket, the kernel tells the daemon who we are. */
+	if (!r->source->path && !call->caller)
+		tally_buf_printf(b, "X-Tally-Owner: %u:%u\r\n",
+		    (unsigned)geteuid(), (unsigned)getegid());
+	if (!call->is_read || call->names_user)
+		client_put_user(call, b);
+}
+
 static int client_put_head(struct client_run *r)
 {
 	const struct tally_request *call = r->call;
@@ -207,9 +233,6 @@ static int client_put_head(struct client_run *r)
 	err = client_put_line(r);
 	if (!err && !call->all_tenants && strcmp(r->t->tenant, "default") != 0)
 		err = client_put_header(b, "X-Tally-Tenant", r->t->tenant);
-	if (!err && r->key)
-		tally_buf_printf(
-		    b, "Authorization: Bearer %s\r\n", r->key->text);
 	if (!err)
 		err = client_put_header(b, "Accept", raw);
 	if (!err && (has_body || call->type))
@@ -231,12 +254,7 @@ static int client_put_head(struct client_run *r)
 	if (err)
 		return tally_fail(&r->a->error, err,
 		    "invalid request: bad method or target, or a control character in a header");
-	/* On the socket, the kernel tells the daemon who we are. */
-	if (r->key && !r->source->path && !call->caller)
-		tally_buf_printf(b, "X-Tally-Owner: %u:%u\r\n",
-		    (unsigned)geteuid(), (unsigned)getegid());
-	if (r->key && !call->is_read)
-		client_put_user(call, b);
+	client_put_identity(r);
 	if (!call->is_read)
 		client_put_umask(r, b);
 	/* Daemons before 0.14.0 refuse this header, and so each request of a
@@ -680,6 +698,28 @@ static int client_pause(struct client_run *r, int code)
 	return 0;
 }
 
+/* Get a current credential. As in client_renew_key, a write that may have been
+ * applied is repeated only under the same API key. */
+static int client_get_credential(struct client_run *r)
+{
+	const tally_nsec until_ns = r->connect_ns == INT64_MAX
+					? INT64_MAX
+					: r->reached_ns + r->connect_ns;
+	char *earlier = r->credential;
+	int err = tally_credentials_get(r->t->credentials, &r->wait, until_ns,
+	    &r->credential, &r->a->error);
+
+	if (!err && r->maybe_done &&
+	    strncmp(earlier, r->credential, CREDENTIAL_KEY_LEN) != 0)
+		err = tally_fail(&r->a->error, TALLY_EAUTH,
+		    "the host's API key has been replaced");
+	if (earlier != r->credential)
+		free(earlier);
+	if (err && err != TALLY_EINTR && r->maybe_done)
+		return client_unknown(r);
+	return err;
+}
+
 /* Choose the source of the next attempt and encode the request for it. */
 static int client_prepare(struct client_run *r)
 {
@@ -689,6 +729,9 @@ static int client_prepare(struct client_run *r)
 		r->a->error = r->t->failure_msg;
 		return r->t->failure;
 	}
+	err = r->t->credentials ? client_get_credential(r) : 0;
+	if (err)
+		return err;
 	r->source = tally_source_current(r->t);
 	err = client_put_head(r);
 	if (err || r->epoch.rollbacks == tally_rollbacks(r->t))
@@ -717,10 +760,25 @@ static void client_note_response(struct client_run *r)
 		r->reserve_ns = r->reached_ns - r->attempt_ns;
 }
 
+/* A credential may have expired, or have been issued under an earlier key or
+ * cluster secret. If its successor is refused too, the refusal is final. */
+static bool client_renew_credential(struct client_run *r, int code)
+{
+	const bool was_replaced = r->has_replaced_credential;
+
+	r->has_replaced_credential = code == TALLY_EAUTH;
+	if (code != TALLY_EAUTH || was_replaced)
+		return false;
+	tally_credentials_discard(r->t->credentials, r->credential);
+	return true;
+}
+
 /* Change to another key or node, if that may help. Returns true if it has
  * changed. */
 static bool client_avoid_refusal(struct client_run *r, int code)
 {
+	if (r->credential && client_renew_credential(r, code))
+		return true;
 	if (code == TALLY_EAUTH)
 		return client_renew_key(r);
 	/* A removed node refuses streams; another may not. */
@@ -890,6 +948,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	if (err == TALLY_ESESSION && call->fence)
 		client_explain_fence(call->fence, a);
 	tally_buf_fini(&r.head);
+	free(r.credential);
 	return err;
 }
 

@@ -33,12 +33,14 @@ struct tally;
 
 /* settings.h completes these from the environment and client.conf. */
 struct tally_opts {
-	const char *source;   /* Comma-separated list of PATH, unix:PATH,
-				 http://HOST:PORT or https://HOST:PORT. A bare
-				 HOST:PORT inherits the preceding scheme. NULL =
-				 the user's default socket. */
-	const char *tenant;   /* NULL = default */
-	const char *key_file; /* file containing an API key; NULL = none */
+	const char *source; /* Comma-separated list of PATH, unix:PATH,
+			       http://HOST:PORT or https://HOST:PORT. A bare
+			       HOST:PORT inherits the preceding scheme. NULL =
+			       the user's default socket. */
+	const char *tenant; /* NULL = default */
+	/* A file containing an API key; NULL = none. If this user may not read
+	 * it, root's mount with that key is asked for credentials. */
+	const char *key_file;
 	bool checks_key; /* fail with TALLY_EAUTH if it contains another key */
 	const char *ca_file;  /* PEM CA certificates; NULL = the system's */
 	const char *fence;    /* tally_request.fence for the value functions and
@@ -93,6 +95,8 @@ void tally_fix_umask(struct tally *t, unsigned mask);
  * API key, so call this before taking the first: a key that has been replaced
  * is about to be revoked. */
 void tally_refresh_key(struct tally *t);
+/* Report whether this user lacks the permission to read a key file. */
+bool tally_key_is_forbidden(const char *file);
 /* Copy the name of the client's tenant to the size bytes at out. That of an API
  * key is known only after the first response. */
 void tally_tenant_name(const struct tally *t, char *out, size_t size);
@@ -105,6 +109,19 @@ bool tally_is_address(const char *source);
 /* Return path such that chdir(2) does not affect it. The caller frees it. */
 char *tally_absolute_path(const char *path);
 
+/* Return "HOST:DETAIL" as the name of a lock session, shortened to fit. A NULL
+ * detail stands for the process ID. The caller frees it. */
+char *tally_holder_name(const char *detail);
+/* Return the name of a program without its directory, and without any arguments
+ * that argv0 includes. The caller frees it. */
+char *tally_command_name(const char *argv0);
+
+enum { TALLY_USER_NAME_MAX = 64 }; /* bytes, with the NUL */
+/* Get the name of a user of this host, or "" if it is unknown or unfit for
+ * X-Tally-User. Waits only during the first second of the user's first lookup.
+ * A client must have been opened. */
+void tally_lookup_user(uint32_t uid, char out[TALLY_USER_NAME_MAX]);
+
 /* --- generic requests */
 
 struct tally_request {
@@ -113,6 +130,7 @@ struct tally_request {
 	struct tally_bytes body;
 	const char *type; /* Content-Type; NULL = application/json */
 	bool raw;         /* Accept: application/octet-stream */
+	bool names_user;  /* send X-Tally-User, even with a read */
 	bool is_read;     /* safe to retry; adds consistency and min_revision */
 	bool linearizable;       /* force a linearizable read */
 	uint64_t min_revision;   /* if nonzero, a local read need only reflect

@@ -75,7 +75,7 @@ void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
 	epoch->changes = s->changes;
 	if (*t->cluster)
 		tally_buf_printf(head, "X-Tally-Cluster: %s\r\n", t->cluster);
-	if (*t->key_tenant && t->key)
+	if (*t->key_tenant && t->key_file)
 		tally_buf_printf(
 		    head, "X-Tally-Key-Tenant: %s\r\n", t->key_tenant);
 	if (*s->instance)

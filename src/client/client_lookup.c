@@ -14,6 +14,7 @@
 #include <netdb.h>
 #include <pwd.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -30,9 +31,9 @@ enum {
 /* These are never freed. tally_shared_lock() protects them. */
 struct tally_lookup {
 	struct tally_lookup *next;
-	char *host, *port;          /* constant; NULL in the lookup of a user */
-	uint32_t uid;               /* constant */
-	char user[CLIENT_USER_MAX]; /* its last known name, or "" */
+	char *host, *port; /* constant; NULL in the lookup of a user */
+	uint32_t uid;      /* constant */
+	char user[TALLY_USER_NAME_MAX]; /* its last known name, or "" */
 	bool is_numeric;
 	bool is_pending;
 	tally_msec began_ms;          /* of the pending lookup */
@@ -96,7 +97,7 @@ static bool is_valid_user(const char *name)
 	for (const char *p = name; *p; p++)
 		if ((unsigned char)*p < ' ' || strchr(":/\x7f", *p))
 			return false;
-	return strlen(name) < CLIENT_USER_MAX;
+	return strlen(name) < TALLY_USER_NAME_MAX;
 }
 
 static void *lookup_user_main(void *arg)
@@ -114,13 +115,26 @@ static void *lookup_user_main(void *arg)
 	return NULL;
 }
 
-/* Start a lookup if one is due, in a thread with all signals blocked. */
+bool tally_lookup_start_thread(void *(*fn)(void *), void *arg)
+{
+	pthread_t thread;
+	sigset_t all, old;
+	bool is_started;
+
+	(void)sigfillset(&all);
+	(void)pthread_sigmask(SIG_SETMASK, &all, &old);
+	is_started = pthread_create(&thread, NULL, fn, arg) == 0;
+	if (is_started)
+		(void)pthread_detach(thread);
+	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
+	return is_started;
+}
+
+/* Start a lookup if one is due. */
 static void lookup_start(struct tally_lookup *l)
 {
 	const tally_msec now_ms = tally_clock_mono_ms();
 	const tally_msec fresh_ms = l->host ? LOOKUP_FRESH_MS : USER_FRESH_MS;
-	pthread_t thread;
-	sigset_t all, old;
 
 	if (l->is_numeric || l->is_pending)
 		return;
@@ -128,14 +142,9 @@ static void lookup_start(struct tally_lookup *l)
 		return;
 	l->is_pending = true;
 	l->began_ms = now_ms;
-	(void)sigfillset(&all);
-	(void)pthread_sigmask(SIG_SETMASK, &all, &old);
-	if (pthread_create(&thread, NULL,
-		l->host ? lookup_main : lookup_user_main, l) == 0)
-		(void)pthread_detach(thread);
-	else
+	if (!tally_lookup_start_thread(
+		l->host ? lookup_main : lookup_user_main, l))
 		lookup_end(l, EAI_MEMORY);
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 }
 
 /* Return the record for a TCP source, and create it if necessary. */
@@ -171,7 +180,7 @@ static struct tally_lookup *lookup_of_user(uint32_t uid)
 	return l;
 }
 
-void tally_lookup_user(uint32_t uid, char out[CLIENT_USER_MAX])
+void tally_lookup_user(uint32_t uid, char out[TALLY_USER_NAME_MAX])
 {
 	struct tally_lookup *l;
 
@@ -181,12 +190,24 @@ void tally_lookup_user(uint32_t uid, char out[CLIENT_USER_MAX])
 	while (
 	    !l->ended_ms && tally_clock_mono_ms() - l->began_ms < USER_WAIT_MS)
 		tally_shared_wait(CLIENT_POLL_MS);
-	memcpy(out, l->user, CLIENT_USER_MAX);
+	memcpy(out, l->user, TALLY_USER_NAME_MAX);
 	tally_shared_unlock();
 }
 
-/* Wait briefly for any lookup to end, with the mutex released. */
-static int lookup_wait(const struct tally_wait *w)
+const char *tally_lookup_sudo_user(void)
+{
+	const char *name = secure_getenv("SUDO_USER");
+	const char *uid = secure_getenv("SUDO_UID");
+
+	if (!name || !*name || !is_valid_user(name))
+		return NULL;
+	/* Root is not a person, and uses sudo to run the jobs of others. */
+	if (strcmp(name, "root") == 0)
+		return NULL;
+	return uid && strtoul(uid, NULL, 10) == geteuid() ? NULL : name;
+}
+
+int tally_lookup_wait(const struct tally_wait *w)
 {
 	const tally_nsec left_ns = w->deadline_ns - tally_clock_mono_ns();
 	bool is_interrupted;
@@ -230,7 +251,7 @@ int tally_lookup_first(const struct tally *t, const struct tally_wait *w)
 		if (t->sources[i].host)
 			lookup_start(lookup_of(&t->sources[i]));
 	while (!err && lookup_awaits_first(t))
-		err = lookup_wait(w);
+		err = tally_lookup_wait(w);
 	tally_shared_unlock();
 	return err;
 }
@@ -262,7 +283,7 @@ int tally_lookup(const struct tally_source *s, const struct tally_wait *w,
 	while (!err && l->is_pending) {
 		if (l->found.count && lookup_is_slow(l))
 			break;
-		err = lookup_wait(w);
+		err = tally_lookup_wait(w);
 	}
 	lookup_copy(l, out);
 	rc = l->rc;

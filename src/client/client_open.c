@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,7 @@
 #include "base/redact.h"
 #include "base/test_hooks.h"
 #include "wire/path.h"
+#include "wire/record/lock.h"
 
 #define SYSTEM_SOCKET "/run" CLIENT_SOCKET
 
@@ -39,15 +41,11 @@ char *tally_default_source(void)
 }
 
 static int open_sources(
-    struct tally *t, const char *source, struct tally_errmsg *msg)
+    struct tally *t, const char *list, struct tally_errmsg *msg)
 {
-	char *list;
-	int err;
+	const int err =
+	    tally_sources_parse(list, &t->sources, &t->n_sources, msg);
 
-	list =
-	    source && *source ? tally_strdup(source) : tally_default_source();
-	err = tally_sources_parse(list, &t->sources, &t->n_sources, msg);
-	free(list);
 	if (!err && !tally_order_is_forced())
 		tally_sources_shuffle(t->sources, t->n_sources);
 	return err;
@@ -101,6 +99,26 @@ char *tally_absolute_path(const char *path)
 	return all;
 }
 
+char *tally_holder_name(const char *detail)
+{
+	char host[HOST_NAME_MAX + 1] = "", *name;
+
+	(void)gethostname(host, sizeof(host) - 1);
+	name = detail ? tally_format("%s:%s", host, detail)
+		      : tally_format("%s:%ld", host, (long)getpid());
+	name[strnlen(name, LOCK_NAME_MAX)] = '\0';
+	return name;
+}
+
+char *tally_command_name(const char *argv0)
+{
+	const char *end = argv0 + strcspn(argv0, " \t\n");
+	const char *slash = memrchr(argv0, '/', (size_t)(end - argv0));
+	const char *name = slash ? slash + 1 : argv0;
+
+	return tally_memdup(name, (size_t)(end - name));
+}
+
 static void open_free_secret(char *text)
 {
 	if (text)
@@ -117,16 +135,25 @@ static void open_add_key(struct tally *t, char *text)
 	t->key = key;
 }
 
-static int open_first_key(
-    struct tally *t, const struct tally_opts *opts, struct tally_errmsg *msg)
+bool tally_key_is_forbidden(const char *file)
+{
+	return faccessat(AT_FDCWD, file, R_OK, AT_EACCESS) && errno == EACCES;
+}
+
+static int open_first_key(struct tally *t, const struct tally_opts *opts,
+    const char *sources, struct tally_errmsg *msg)
 {
 	char *text = NULL;
 	const int err = open_key(opts->key_file, &text, msg);
 
+	t->key_file = tally_absolute_path(opts->key_file);
+	/* A mount names its users, which the holder of a credential may not. */
+	if (err && !opts->is_mount && tally_key_is_forbidden(opts->key_file))
+		return tally_credentials_open(
+		    sources, t->key_file, &t->credentials, msg);
 	if (err)
 		return err;
 	open_add_key(t, text);
-	t->key_file = tally_absolute_path(opts->key_file);
 	if (opts->checks_key && !tally_has_secret(text))
 		return tally_fail(msg, TALLY_EAUTH,
 		    "%s does not contain an API key, which begins with tally_; "
@@ -145,8 +172,8 @@ const struct tally_key *tally_key_reload(struct tally *t)
 	struct stat st;
 
 	/* A pipe can be read only once. */
-	if (!t->key_file || stat(t->key_file, &st) < 0 ||
-	    !S_ISREG(st.st_mode) || open_key(t->key_file, &text, NULL))
+	if (!t->key || stat(t->key_file, &st) < 0 || !S_ISREG(st.st_mode) ||
+	    open_key(t->key_file, &text, NULL))
 		return t->key;
 	tally_shared_lock();
 	if (strcmp(text, t->key->text) != 0 && tally_has_secret(text))
@@ -167,6 +194,7 @@ int tally_open(
 {
 	const char *tenant = opts->tenant ? opts->tenant : "default";
 	struct tally *t;
+	char *sources;
 	int err;
 
 	err = tally_path_check_tenant(tally_bytes_str(tenant));
@@ -189,9 +217,12 @@ int tally_open(
 	t->outlasts_distrust = opts->outlasts_distrust;
 	t->is_mount = opts->is_mount;
 	t->cache = opts->cache;
-	err = open_sources(t, opts->source, msg);
+	sources = opts->source && *opts->source ? tally_strdup(opts->source)
+						: tally_default_source();
+	err = open_sources(t, sources, msg);
 	if (!err && opts->key_file)
-		err = open_first_key(t, opts, msg);
+		err = open_first_key(t, opts, sources, msg);
+	free(sources);
 	if (!err)
 		err = tally_tls_setup(t, opts->ca_file, msg);
 	if (err) {
@@ -224,6 +255,7 @@ void tally_close(struct tally *t)
 		open_free_secret(key->text);
 		free(key);
 	}
+	tally_credentials_close(t->credentials);
 	free(t->key_file);
 	free(t->fence);
 	free(t->tenant);

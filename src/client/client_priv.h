@@ -216,6 +216,8 @@ struct tally_source {
 int tally_sources_parse(const char *list, struct tally_source **out,
     unsigned *out_n, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void tally_sources_free(struct tally_source *all, unsigned n);
+/* Report whether a list, which may be NULL or invalid, has the address of s. */
+bool tally_sources_have(const char *list, const struct tally_source *s);
 /* Put the URLs in a random order. Sockets retain their places. */
 void tally_sources_shuffle(struct tally_source *all, unsigned n);
 /* Return the source that new requests use. */
@@ -251,6 +253,27 @@ void tally_cluster_observe(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read,
     const struct tally_epoch *epoch);
 
+/* --- client_credential.c: credentials from the host's mount */
+
+struct tally_credentials;
+
+/* Prepare to use a mount of these sources in place of a key file that this user
+ * may not read. The path is absolute. Does not block. Returns 0, or
+ * TALLY_EACCES if root has mounted no TallyFS. Release *out with
+ * tally_credentials_close. */
+int tally_credentials_open(const char *sources, const char *key_file,
+    struct tally_credentials **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void tally_credentials_close(struct tally_credentials *c); /* may be NULL */
+/* Get a credential that has not expired; the caller frees *out. Returns 0,
+ * TALLY_EINTR, TALLY_EACCES if no mount gives this user one, or TALLY_ECONN if
+ * none has responded by the deadline, or has reached a node by retry_until_ns.
+ */
+int tally_credentials_get(struct tally_credentials *c,
+    const struct tally_wait *w, tally_nsec retry_until_ns, char **out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Stop returning a credential that a node has refused. */
+void tally_credentials_discard(struct tally_credentials *c, const char *text);
+
 /* --- client_lookup.c: host name resolution */
 
 struct tally_addresses {
@@ -264,11 +287,14 @@ struct tally_addresses {
 int tally_lookup_first(
     const struct tally *t, const struct tally_wait *w) TALLY_MUST_CHECK;
 
-enum { CLIENT_USER_MAX = 64 }; /* bytes, with the NUL */
-/* Get the name of a user of this host, or "" if it is unknown or unfit for
- * X-Tally-User. Waits only during the first second of the user's
- * first lookup. */
-void tally_lookup_user(uint32_t uid, char out[CLIENT_USER_MAX]);
+/* Return the person who has become this process's user through sudo, or NULL.
+ * The result belongs to the environment. */
+const char *tally_lookup_sudo_user(void);
+/* Wait briefly for a helper thread, with the shared mutex held before and
+ * after. Return 0, TALLY_ETIMEDOUT or TALLY_EINTR. */
+int tally_lookup_wait(const struct tally_wait *w) TALLY_MUST_CHECK;
+/* Run fn(arg) in a detached thread with all signals blocked. */
+bool tally_lookup_start_thread(void *(*fn)(void *), void *arg);
 
 /* Get the addresses of a TCP source. Return 0, TALLY_ECONN if it has none,
  * TALLY_ETIMEDOUT if its first lookup is still pending, or TALLY_EINTR. */
@@ -352,7 +378,8 @@ struct tally {
 	char *tenant;
 	struct tally_key *_Atomic key; /* the newest, or NULL */
 	char *key_file;
-	char *fence; /* tally_opts.fence */
+	struct tally_credentials *credentials; /* in place of key; or NULL */
+	char *fence;                           /* tally_opts.fence */
 	struct tally_tls *tls;
 	unsigned deadline_ms;
 	unsigned connect_ms;

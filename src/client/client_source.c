@@ -380,3 +380,29 @@ int tally_source_connect(const struct tally_source *s,
 	}
 	return err ? tally_fail(msg, err, "%s", reason.text) : 0;
 }
+
+/* Names are not resolved, or a name server would decide where a key goes. */
+static bool is_same_address(
+    const struct tally_source *a, const struct tally_source *b)
+{
+	if (a->path && b->path)
+		return strcmp(a->path, b->path) == 0;
+	if (a->path || b->path)
+		return false;
+	return a->is_tls == b->is_tls && strcasecmp(a->host, b->host) == 0 &&
+	       strtoul(a->port, NULL, 10) == strtoul(b->port, NULL, 10);
+}
+
+bool tally_sources_have(const char *list, const struct tally_source *s)
+{
+	struct tally_source *all;
+	bool has = false;
+	unsigned n;
+
+	if (!list || tally_sources_parse(list, &all, &n, NULL))
+		return false;
+	for (unsigned i = 0; i < n; i++)
+		has |= is_same_address(&all[i], s);
+	tally_sources_free(all, n);
+	return has;
+}

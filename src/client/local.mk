@@ -6,6 +6,7 @@ libclient_a_SOURCES = \
 	%D%/client.h \
 	%D%/client_cluster.c \
 	%D%/client_conn.c \
+	%D%/client_credential.c \
 	%D%/client_follow.c \
 	%D%/client_fork.c \
 	%D%/client_lookup.c \
@@ -16,6 +17,8 @@ libclient_a_SOURCES = \
 	%D%/client_tls.c \
 	%D%/client_priv.h \
 	%D%/client_values.c \
+	%D%/mount_table.c \
+	%D%/mount_table.h \
 	%D%/settings.c \
 	%D%/settings.h \
 	$(END)

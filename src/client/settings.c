@@ -264,32 +264,6 @@ static int file_load(struct conf_file *f, struct tally_errmsg *msg)
 
 /* --- comparing addresses */
 
-/* Names are not resolved, or a name server would decide where a key goes. */
-static bool is_same_address(
-    const struct tally_source *a, const struct tally_source *b)
-{
-	if (a->path && b->path)
-		return strcmp(a->path, b->path) == 0;
-	if (a->path || b->path)
-		return false;
-	return a->is_tls == b->is_tls && strcasecmp(a->host, b->host) == 0 &&
-	       strtoul(a->port, NULL, 10) == strtoul(b->port, NULL, 10);
-}
-
-static bool list_has(const char *list, const struct tally_source *s)
-{
-	struct tally_source *all;
-	bool has = false;
-	unsigned n;
-
-	if (!list || tally_sources_parse(list, &all, &n, NULL))
-		return false;
-	for (unsigned i = 0; i < n; i++)
-		has |= is_same_address(&all[i], s);
-	tally_sources_free(all, n);
-	return has;
-}
-
 /* How many of the addresses in use are the file's. */
 enum overlap { OVERLAP_NONE, OVERLAP_SOME, OVERLAP_ALL };
 
@@ -301,8 +275,8 @@ static enum overlap file_overlap(const struct conf_file *f, const char *source)
 	if (tally_sources_parse(source, &all, &n, NULL))
 		return OVERLAP_NONE; /* tally_open reports it */
 	for (unsigned i = 0; i < n; i++)
-		known += list_has(f->values[VAR_URL], &all[i]) ||
-			 list_has(f->values[VAR_SOCKET], &all[i]);
+		known += tally_sources_have(f->values[VAR_URL], &all[i]) ||
+			 tally_sources_have(f->values[VAR_SOCKET], &all[i]);
 	tally_sources_free(all, n);
 	if (!known)
 		return OVERLAP_NONE;
@@ -321,21 +295,6 @@ static void set_tenant(struct tally_settings *s, const char *value)
 {
 	set_default(&s->tenant, value);
 	set_default(&s->default_tenant, value);
-}
-
-static int check_key(const struct conf_file *f, struct tally_errmsg *msg)
-{
-	const char *key = f->values[VAR_KEY];
-
-	/* tally_open reports any other error. */
-	if (faccessat(AT_FDCWD, key, R_OK, AT_EACCESS) == 0 || errno != EACCES)
-		return 0;
-	return tally_fail(msg, TALLY_EACCES,
-	    "this user may not read %s, the API key in %s; "
-	    "use sudo, or the files in the mount's ctl/ directory, "
-	    "or get your own key from an administrator (`tally key create NAME --owner USER`) and name its file in TALLY_KEY; "
-	    "see tally-client.conf(5)",
-	    key, f->path);
 }
 
 static int take_from_file(struct tally_settings *s, const struct conf_file *f,
@@ -363,7 +322,7 @@ static int take_from_file(struct tally_settings *s, const struct conf_file *f,
 		    "TALLY_KEY is empty; name a key file, or unset it to use the API key in %s",
 		    f->path);
 	s->key_file = tally_strdup(f->values[VAR_KEY]);
-	return check_key(f, msg);
+	return 0;
 }
 
 static int combine(struct tally_settings *s, const struct conf_file *f,

@@ -31,8 +31,8 @@ enum tally_settings_flags {
  * "not given". The environment of a set-ID program is ignored. Any thread.
  *
  * On success, the caller frees *out with tally_settings_fini; otherwise it is
- * zeroed. Fails with TALLY_EACCES if this user may not read the file or its API
- * key, and with another code if the file or a list of addresses is invalid. */
+ * zeroed. Fails with TALLY_EACCES if this user may not read the file, and with
+ * another code if the file or a list of addresses is invalid. */
 int tally_settings_init(struct tally_settings *out,
     const struct tally_opts *given, unsigned flags,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -62,6 +62,8 @@ static int hash_command(
 	    .uid = op.caller.uid, .prefix = op.caller.prefix};
 	if (op.type == CMD_SET)
 		op.set.patches.len = 0;
+	if (op.type == CMD_LOCK) /* the name may not have been known at first */
+		op.lock.user.len = 0;
 	if (op.type == CMD_PUBLISH)
 		op.ttl_ms = op.publish.max_bytes = op.publish.max_events = 0;
 	/* A relative point or the latest edit moves between attempts; the text

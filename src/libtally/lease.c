@@ -17,7 +17,6 @@
 enum {
 	LEASE_TTL_MAX_S = 300,
 	LEASE_NUMBER_LEN = 24,
-	LEASE_NAME_LEN = 64,
 	LEASE_FENCE_LEN = 3 * LEASE_NUMBER_LEN,
 };
 
@@ -107,13 +106,11 @@ static int lease_open(struct tally_lease *l)
 {
 	struct tally_call *call =
 	    tally_call_new(l->client, "POST", "/db/api/v1/lock/open");
-	char host[LEASE_NAME_LEN / 2] = "", name[LEASE_NAME_LEN + 1];
+	char *name = tally_holder_name(NULL);
 	int err;
 
-	(void)gethostname(host, sizeof(host) - 1);
-	(void)snprintf(name, sizeof(name), "%s:%ld %s", host, (long)getpid(),
-	    program_invocation_short_name);
 	tally_call_arg(call, "name", name);
+	free(name);
 	put_number(call, "ttl", l->ttl_ms / MS_PER_S);
 	tally_refresh_key(l->client->t);
 	l->rollbacks = tally_client_rollbacks(l->client);
@@ -128,9 +125,12 @@ static int lease_request(struct tally_lease *l, const char *key, bool wait)
 {
 	struct tally_call *call =
 	    lease_call(l, "POST", "/db/api/v1/lock/acquire");
+	char *command = tally_command_name(program_invocation_name);
 	int err;
 
 	tally_call_arg(call, "key", key);
+	tally_call_arg(call, "command", command);
+	free(command);
 	tally_call_arg(call, "wait", wait ? "true" : "false");
 	err = lease_run(l, call);
 	l->ino = get_number(call, "ino");

@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -96,6 +97,23 @@ int pthread_cond_timedwait(
 	t = (struct timespec){end_ns / NS_PER_S, end_ns % NS_PER_S};
 	err = pthread_cond_clockwait(cond, lock, CLOCK_MONOTONIC, &t);
 	return err == ETIMEDOUT && end_ns < due_ns ? 0 : err;
+}
+
+/* Python's locks wait with this. */
+int sem_clockwait(sem_t *sem, clockid_t id, const struct timespec *until)
+{
+	for (;;) {
+		struct timespec now;
+
+		if (sem_trywait(sem) == 0)
+			return 0;
+		(void)clock_gettime(id, &now);
+		if (to_ns(&now) >= to_ns(until))
+			break;
+		(void)usleep(SLICE_MS * 1000);
+	}
+	errno = ETIMEDOUT;
+	return -1;
 }
 
 /* libuv reads the clock after a timeout, and waits for the remainder. */

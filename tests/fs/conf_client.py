@@ -2,7 +2,8 @@
 """usage: conf_client.py LIBTALLY|python [OPTION=VALUE...]
 
 For each line of standard input, print the value of the key that it names, through one client.
-A key named "lock" is locked first, and unlocked at the end of the input."""
+A line KEY=VALUE sets it first. A key whose name ends in "lock" is locked first, and unlocked at
+the end of the input."""
 import contextlib
 import ctypes
 import os
@@ -15,9 +16,12 @@ def with_python(source, options):
         client = tallyfs.Client(source, timeout=int(options.pop("timeout_ms")) / 1000, **options)
         with contextlib.ExitStack() as locks:
             for line in sys.stdin:
-                if line == "lock\n":
-                    locks.enter_context(client.lock("lock"))
-                print(client.get(line.strip()).decode(), flush=True)
+                key, _, new = line.strip().partition("=")
+                if new:
+                    client.set(key, new)
+                if key.endswith("lock"):
+                    locks.enter_context(client.lock(key))
+                print(client.get(key).decode(), flush=True)
     except (tallyfs.Error, ValueError, OSError) as error:
         sys.exit(str(error))
 
@@ -34,9 +38,13 @@ def with_libtally(source, options):
     check(lib.tally_client_open(source and os.fsencode(source), words, ctypes.byref(client)))
     lease = ctypes.c_void_p()
     for line in sys.stdin.buffer:
-        if line == b"lock\n":
-            check(lib.tally_lease_acquire(client, b"lock", 60, 0, ctypes.byref(lease)))
-        check(lib.tally_client_get(client, line.strip(), ctypes.byref(value), None, None))
+        key, _, new = line.strip().partition(b"=")
+        if new:
+            check(lib.tally_client_set(
+                client, key, new, ctypes.c_size_t(len(new)), ctypes.c_uint64(0), None))
+        if key.endswith(b"lock"):
+            check(lib.tally_lease_acquire(client, key, 60, 0, ctypes.byref(lease)))
+        check(lib.tally_client_get(client, key, ctypes.byref(value), None, None))
         print(value.value.decode(), flush=True)
     if lease:
         check(lib.tally_lease_release(lease))

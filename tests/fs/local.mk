@@ -73,6 +73,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_open_blobs.py \
 	tests/fs/test_outcomes.py \
 	tests/fs/test_pages.py \
+	tests/fs/test_people.py \
 	tests/fs/test_permissions.py \
 	tests/fs/test_programs.py \
 	tests/fs/test_read_costs.py \

@@ -17,10 +17,9 @@ from pathlib import Path
 import pytest
 import tallyfs
 from tallytest import BUILD, DEADLINE_S, SOURCE, Node, run, wait_for
-from tallytest.mount import Mount
+from tallytest.mount import Mount, install_clients, isolate_host
 
 pytestmark = pytest.mark.root
-CLONE_NEWNS = 0x20000
 USER = 65534
 AS_USER = ["setpriv", "--reuid", USER, "--regid", USER, "--clear-groups"]
 HOST_FILE = Path("/etc/tally/client.conf")
@@ -116,7 +115,7 @@ CASES = {
     "mixed list, tenant": Case(error="only some.*tenant", host=SHOP,
                                options={"source": "{socket},/absent"}),
 
-    "user": Case(error="host.key.*ctl/.*tally key create", is_root=False),
+    "user": Case(error="host.key.*TALLY_KEY", is_root=False),
     "user's key": Case("own", env={"TALLY_KEY": "{dir}/own.key"}, is_root=False),
     "user's file": Case("own", own=OWN, prepare=f"chown -R {USER} .", is_root=False),
     "closed home": Case(error="host.key", own=OWN, prepare="chmod 700 .", is_root=False),
@@ -128,7 +127,7 @@ class Host:
 
     def __init__(self, sandbox):
         self.sandbox, self.dir, self.home = sandbox, sandbox.dir, sandbox.dir / "home"
-        self.isolate()
+        isolate_host(sandbox)
         ca, key = sandbox.certificate("cert")
         self.node = node = Node(sandbox, config={
             "listen": {"public": "127.0.0.1:0", "private": "127.0.0.1:0"},
@@ -141,30 +140,12 @@ class Host:
         sandbox.write("host.key", self.secret)
         sandbox.write("a $b#.key", self.secret)
         sandbox.write("own.key", node.create_key("-t", "own"), 0o644)
-        self.dir.chmod(0o755)
-        for name in "tests/bin/tally", "tests/bin/tallyfs", "libtally.so.0.0.0":
-            shutil.copy(BUILD / name, self.dir)
-        shutil.copytree(SOURCE / "src/python/tallyfs", self.dir / "python/tallyfs")
-        shutil.copy(SOURCE / "tests/fs/conf_client.py", self.dir / "python")
-        run(sys.executable, "-m", "compileall", self.dir / "python")
+        install_clients(sandbox)
         self.names = {"dir": self.dir, "ca": ca, "socket": node.socket, "secret": self.secret,
                       "url": node.url(), "private": node.url("private"),
                       "port": node.url().split(":")[-1],
                       "alias": node.url().replace("127.0.0.1", "localhost"),
                       "dead": f"https://127.0.0.1:{sandbox.free_port()}"}
-
-    def isolate(self):
-        """Give this process its own /etc and /run, and a /dev/fuse that any user can open."""
-        if os.environ["sysconfdir"] != "/etc":
-            pytest.skip("needs a build with --sysconfdir=/etc")
-        if ctypes.CDLL(None).unshare(CLONE_NEWNS):
-            pytest.skip("needs a mount namespace")
-        self.sandbox.callback(os.umask, os.umask(0o022))
-        run("sh", "-ec", """mount --make-rprivate /; mount -n -t tmpfs tmpfs /run; cd /run
-            mkdir upper work tally; mknod -m 666 fuse c 10 229; mount -n --bind fuse /dev/fuse
-            mount -n -t overlay -o lowerdir=/etc,upperdir=upper,workdir=work overlay /etc
-            install -d /etc/tally""")
-        self.sandbox.callback(run, "umount", "-nl", "/etc", "/dev/fuse", "/run")
 
     def expand(self, text):
         return text and text.format(**self.names)

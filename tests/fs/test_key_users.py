@@ -42,8 +42,8 @@ def users(host, *arguments):
     """Return the user in each row of `tally history`, which must also name the key."""
     os.stat(f"{host}/README")  # this waits for earlier closes
     authors = [row.split()[3] for row in host.node.tally("history", *arguments).out.splitlines()]
-    assert all(author.startswith("key:test@") for author in authors)
-    return [author.partition("/")[2] for author in authors]
+    assert all(author.endswith("@test") for author in authors)
+    return [author.removesuffix("@test") for author in authors]
 
 
 @pytest.mark.parametrize("name, script", {
@@ -62,7 +62,7 @@ def test_each_user_has_separate_edits(host, name, script):
     assert list(dict.fromkeys(users(host, f"/{name}"))) == list(USERS.values())
     for uid, user in USERS.items():
         assert set(users(host, "--all", f"/{name}/{uid}")) == {user}
-    host.node.tally("revert", f"/{name}", "--author", "test/daemon", "--yes")
+    host.node.tally("revert", f"/{name}", "--author", "daemon@test", "--yes")
     run("sync", host)
     assert {int(uid) for uid in os.listdir(f"{host}/{name}")} == set(USERS) - {1}
 
@@ -121,7 +121,7 @@ def test_user_is_only_a_claim(host):
     key = host.node.create_key()
     write("4242:no account", key)
     change, = host.node.api.get("history?key=claim")["versions"]
-    assert change["author"] == f"key:test@{change['node']}/no%20account"
+    assert change["author"] == "no%20account@test"
     assert (change["uid"], change["claimed_uid"], change["claimed_user"]) == (0, 4242, "no account")
     assert host.node.api.get("fs/stat?path=claim")["uid"] == 0
     write("0:root", host.node.create_key("--role", "readonly"), fails="EPERM")

@@ -25,11 +25,11 @@ until [ -e "$OUT/stop" ]; do
 	show_db >>"$OUT/settings"
 	add_host "$NAME-$round"
 	once "job/$round" echo "$round" >>"$OUT/jobs"
-	lead sh -c 'echo begin; cat keys/stock >/dev/null; echo end; false' >>"$OUT/terms"
+	lead sh -c 'echo begin; cat keys/team/stock >/dev/null; echo end; false' >>"$OUT/terms"
 	echo "$round" >>"$OUT/$NAME.rounds"
 done
 """
-WAITER = 'await app/state done; echo "$NAME" >>"$OUT/woken"'
+WAITER = 'await team/app/state done; echo "$NAME" >>"$OUT/woken"'
 OPERATOR = """
 until [ -e "$OUT/stop" ]; do
 	nightly "$OUT/copies"
@@ -104,7 +104,8 @@ def test_recipes_survive_the_loss_of_the_leader(sandbox, uid):
     everywhere = list(zip(cluster, SHELLS) if uid else itertools.product(cluster, SHELLS))
     for day in range(1, 10):
         (hosts.out / f"copies/tally-2000-01-0{day}.tar.gz").touch()
-    leader.tally("set", "stock", "-", input=f"{STOCK}\n")
+    leader.tally("mkdir", "team")
+    leader.tally("set", "team/stock", "-", input=f"{STOCK}\n")
     if uid:
         run("chown", "-R", uid, hosts.out, hosts.mounts[survivor].path / "keys")
     for mount in hosts.mounts.values():
@@ -121,7 +122,7 @@ def test_recipes_survive_the_loss_of_the_leader(sandbox, uid):
     hosts.wait_for_rounds(workers, 3)
     (hosts.out / "stop").touch()
     assert not hosts.lines("woken")
-    survivor.tally("set", "app/state", "done")
+    survivor.tally("set", "team/app/state", "done")
     for process in workers + waiters:
         wait_for(lambda: process.poll() is not None, "a recipe to end")
         assert process.returncode == 0
@@ -129,10 +130,10 @@ def test_recipes_survive_the_loss_of_the_leader(sandbox, uid):
     rounds = hosts.rounds()
     requests = rounds.pop("operator")
     total = sum(rounds.values())
-    assert survivor.tally("get", "stock").out == f"{STOCK - total}\n"
+    assert survivor.tally("get", "team/stock").out == f"{STOCK - total}\n"
     assert sorted(map(int, hosts.lines("tickets"))) == list(range(1, total + 1))
     assert [len(set(line.split(":"))) for line in hosts.lines("settings")] == [1] * total
-    assert sorted(survivor.tally("get", "hosts").out.split()) == sorted(
+    assert sorted(survivor.tally("get", "team/hosts").out.split()) == sorted(
         f"{name}-{n + 1}" for name, count in rounds.items() for n in range(count))
     assert sorted(map(int, hosts.lines("jobs"))) == list(range(1, max(rounds.values()) + 1))
     assert hosts.lines("terms") == ["begin", "end"] * total

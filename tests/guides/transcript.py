@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check that the examples of a document print what it shows.
 
-usage: transcript.py DOCUMENT
+usage: transcript.py DOCUMENT [HEADING...]
        transcript.py --shown FILE... <SHOWN
 
 The first form prints a shell script that runs the examples and checks their output.
 In Markdown, an example is an sh block that is not marked "not tested", and a text
 block right after it has lines that it must print. In plain text, an example is a
 line that begins with "  $ ", and those lines follow it. "..." matches any text.
+The sections with the given headings are omitted.
 
 After the comment <!-- varies -->, only the shape of each line must be printed: the
 words, but not the spacing or the figures. The second form checks in that way that
@@ -68,9 +69,13 @@ def plain_examples(text):
             for command, output in re.findall(pattern, text, re.M)]
 
 
-def print_script(path):
+def print_script(path, *omitted):
     with open(path, encoding="utf-8") as document:
-        examples = (markdown_examples if path.endswith(".md") else plain_examples)(document.read())
+        text = document.read()
+    for heading in omitted:
+        text, count = re.subn(rf"^## {re.escape(heading)}\n.*?(?=^## )", "", text, 0, re.M | re.S)
+        assert count == 1, f"{path} has no section {heading}"
+    examples = (markdown_examples if path.endswith(".md") else plain_examples)(text)
     assert examples, f"{path} has no examples"
     for commands, output, varies in examples:
         print('{ %s} >"$TMPDIR/out"' % commands)
@@ -94,4 +99,4 @@ def check_shown(paths):
 if sys.argv[1] == "--shown":
     check_shown(sys.argv[2:])
 else:
-    print_script(sys.argv[1])
+    print_script(*sys.argv[1:])

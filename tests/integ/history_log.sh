@@ -47,11 +47,11 @@ test_operations_and_authors() {
 	tally blob put app/host binary
 	wait_for has_expired
 	is "$(tally history --all app/host | cut -d ' ' -f 3-)" "put $me@one app/host" \
-		"put key:deploy@two/$me app/host" "append $me@two app/host"
+		"put $me@deploy app/host" "append $me@two app/host"
 	is "$(changes app/hostname/)" {put,attr,delete}" app/hostname"
 	is "$(changes --author expiry app/brief)" "expire app/brief"
 	is "$(changes --author "$me" app/brief)" "put app/brief"
-	is "$(changes --author deploy@two)" "put app/host"
+	is "$(changes --author "$me@deploy")" "put app/host"
 	is "$(changes /blobs)" "put /blobs/app/host"
 	create_tenants other
 	is "$(changes -t other)" ""
@@ -64,7 +64,8 @@ test_points() {
 	read -r put time _ <<<"$(tally history --all --author deploy)"
 	is "$(changes --since "$start" --until "$put")" "put app/host"
 	is "$(changes --author deploy --until "$time")" "put app/host"
-	is "$(changes --author deploy --since "$time")" ""
+	is "$(changes --author deploy --since "$time")" "put app/host"
+	is "$(changes --author deploy --since "$put")" ""
 	refused 0 'the listing begins' tally history --since 30d --author deploy
 	expect_status 1 tally history --since "$put" --until "$start"
 	expect_status 1 tally history a//b

@@ -71,7 +71,7 @@ would revert: 1 added, 1 changed, 1 removed"
 	refuses 1 'append a slash' revert 2026-01 --yes
 	expect_status 0 tally revert app/ --since 2h --author deploy --yes
 	has app/host=good app/port=good app/junk=- app/hostname=better other=better
-	tally history --all app/host | tail -n 1 | grep "key:host@two/.* app/host (revert)"
+	tally history --all app/host | tail -n 1 | grep "@host .* *app/host (revert)"
 	undo
 	has app/host=bad app/port=- app/junk=bad
 }

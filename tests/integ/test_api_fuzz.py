@@ -35,10 +35,10 @@ WITHOUT_CONTENTS = """
     backup_list backup_survey backup_show backup_delete backup_status backup_verify
     backup_verify_status backup_diff backup_drill backup_drill_status backup_accept restore_status
     archive_ranges archive_status key_create key_revoke key_disable key_enable key_list key_show
-    key_show_all key_usage alias_create alias_list alias_revoke limits limits_get limits_set
-    tenant_create tenant_list tenant_delete tenant_clear cluster member member_expect join
-    leader_show leader_transfer upgrade_status upgrade_finalize rotate_secret health ready ping
-    status dashboard ui config config_set logs log_level rate_limit reload scrub scrub_status
+    key_show_all key_usage alias_create alias_list alias_revoke credential limits limits_get
+    limits_set tenant_create tenant_list tenant_delete tenant_clear cluster member member_expect
+    join leader_show leader_transfer upgrade_status upgrade_finalize rotate_secret health ready
+    ping status dashboard ui config config_set logs log_level rate_limit reload scrub scrub_status
     compact compact_status drain undrain shutdown gc log_truncate breaker_status breaker_trip
     breaker_reset debug_threads debug_memory debug_connections disconnect
     metrics stats metrics_rates metrics_history metrics_ops metrics_admin""".split()

@@ -54,21 +54,28 @@ def test_paths(t, space):
 
 
 def test_times(t):
+    def listed(*options):
+        return [row.split() for row in t("history", *options).out.splitlines()]
+
     for value in "123":
         t("set", "a", value)
         t("chmod", "60" + value, "a")  # the same edit
-    rows = [row.split() for row in t("history").out.splitlines()]
+    rows = listed()
     assert [row[1] for row in rows] == [e["time"] for e in t("--json", "history").json["versions"]]
     assert len(rows) == 3
     for count, (revisions, time, *_) in enumerate(rows, 1):
         for point in revisions, time:
             assert t("get", "--at", point, "a").out == str(count)
             assert f"060{count}" in t("stat", "--at", point, "a").out
-            until, since = t("history", "--until", point), t("history", "--since", point)
-            assert [row.split() for row in (until.out + since.out).splitlines()] == rows
-            assert len(until.out.splitlines()) == count
-        assert "to include that edit" in since.err
-        assert "to include that edit" in t("revert", "--since", time, "--dry-run", status=None).err
+            assert listed("--until", point) == rows[:count]
+        assert listed("--since", revisions) == rows[count:]
+        assert listed("--since", time) == listed("--since", time, "a") == rows[count - 1:]
+        plan = t("--json", "revert", "--since", time, "--dry-run").json
+        assert plan["since_revision"] == int(revisions.partition("-")[0]) - 1
+    # The time of one change within an edit selects from that change.
+    changes = listed("--all")
+    for change in changes:
+        assert change in listed("--all", "--since", change[1])
 
 
 def test_backups(t):

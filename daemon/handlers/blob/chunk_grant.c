@@ -25,7 +25,8 @@ struct grants {
 
 /* Compute the name of a grant in the chunk index. Chunks are hashed without a
  * personalization, so no upload can produce this name. The holder of an API key
- * chooses the user that it acts for, so only its prefix and its owner count. */
+ * chooses the user that it acts for, so only its prefix and its owner count.
+ * The holder of a credential cannot choose. */
 static void grant_name(
     const struct request *r, const uint8_t *hash, uint8_t out[BLOB_HASH_LEN])
 {
@@ -34,7 +35,7 @@ static void grant_name(
 	const struct cmd_caller *c = &r->client.caller;
 	uint8_t salt[crypto_generichash_blake2b_SALTBYTES] = {0};
 
-	put_le32(salt, c->prefix.len ? 0 : c->uid);
+	put_le32(salt, c->prefix.len && !r->client.has_credential ? 0 : c->uid);
 	put_le32(salt + 4, r->client.key_uid);
 	put_le32(salt + 8, r->client.key_gid);
 	(void)crypto_generichash_blake2b_salt_personal(out, BLOB_HASH_LEN,

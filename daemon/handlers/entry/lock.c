@@ -9,6 +9,7 @@
 
 #include "daemon/api/read_barrier.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/cluster_clock.h"
 #include "wire/api/name.h"
 
 enum {
@@ -27,12 +28,18 @@ struct lock_state {
 
 /* Return the identity that owns the client's sessions. It is that of the
  * connection, because a mount has one session for all its users. An API key and
- * its aliases share a number above those of ordinary users. */
+ * its aliases share a number above those of ordinary users. Each user with a
+ * credential of that key has another. */
 static uint32_t session_uid(const struct request *r)
 {
-	if (r->client.has_key)
-		return get_le32(r->client.root_key.bytes) | UINT32_C(1) << 31;
-	return http_req_peer(r->http)->uid;
+	const struct client *c = &r->client;
+	uint32_t number = get_le32(c->root_key.bytes);
+
+	if (!c->has_key)
+		return http_req_peer(r->http)->uid;
+	if (c->has_credential)
+		number += r->headers.user.uid % INT32_MAX + 1;
+	return number | UINT32_C(1) << 31;
 }
 
 static int propose_in_session(
@@ -104,10 +111,36 @@ static int on_locked(struct request *r, const struct cmd_result *result)
 	return reply_send(r, result->succeeded ? 200 : 202, REPLY_JSON);
 }
 
-static int propose_lock(struct request *r, struct cmd *cmd, bool is_shared)
+/* Shorten text before it enters the log, which must not have any argument. */
+static struct tally_bytes to_label(struct request *r, struct tally_bytes text)
+{
+	char *label = arena_alloc(&r->arena, LOCK_LABEL_MAX + 1);
+
+	lock_set_label(label, text);
+	return tally_bytes_str(label);
+}
+
+/* Return the person whom the history would name for r. */
+static struct tally_bytes label_person(struct request *r)
+{
+	struct cmd_caller c = {0};
+	struct history_person buf;
+
+	propose_set_author(r, &c);
+	return to_label(
+	    r, history_author_person(&(struct history_author){c.author_uid,
+					 c.key_id, c.name, c.node},
+		   &buf));
+}
+
+static int propose_lock(struct request *r, struct cmd *cmd, bool is_shared,
+    struct tally_bytes command)
 {
 	uint64_t *wait = r->context = arena_alloc(&r->arena, sizeof(*wait));
 
+	if (!cmd->lock.user.len)
+		cmd->lock.user = label_person(r);
+	cmd->lock.command = to_label(r, command);
 	*wait = cmd->lock.wait;
 	cmd->type = CMD_LOCK;
 	cmd->lock.is_shared = is_shared;
@@ -132,7 +165,7 @@ int handle_lock_acquire(struct request *r, const struct lock_acquire_args *a)
 	if (a->session && (a->has_ttl || a->has_name))
 		return request_reject(
 		    r, a->has_ttl ? "ttl" : "name", "a new session");
-	return propose_lock(r, &cmd, a->shared);
+	return propose_lock(r, &cmd, a->shared, a->command);
 }
 
 int handle_lock_release(struct request *r, const struct lock_release_args *a)
@@ -272,7 +305,8 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 		r->client.caller.prefix.len = 0;
 	}
 	cmd.flags |= CMD_F_MUST_EXIST;
-	return err ? err : propose_lock(r, &cmd, a->shared);
+	cmd.lock.user = to_label(r, a->user);
+	return err ? err : propose_lock(r, &cmd, a->shared, a->command);
 }
 
 static int unlock_range(struct request *r, const struct fs_lock_args *a)
@@ -300,8 +334,16 @@ static void put_lock(
 	json_u64_str(out, "owner", e->owner);
 	json_u64(out, "pid", e->pid);
 	json_u64_str(out, "wait", e->wait);
-	if (e->fence)
+	if (*e->user)
+		json_bytes(out, "user", tally_bytes_str(e->user));
+	if (*e->command)
+		json_bytes(out, "command", tally_bytes_str(e->command));
+	if (e->fence) { /* which is the time of the grant; see fsm_fence */
+		const int64_t age_ns = cluster_clock_ns() - (int64_t)e->fence;
+
 		json_u64_str(out, "fence", e->fence);
+		json_i64(out, "age", MAX(age_ns, 0) / NS_PER_S);
+	}
 	if (kind == LOCK_POSIX) { /* the inverse of range_command */
 		json_u64_str(out, "start", e->start - (e->start > 0));
 		json_u64_str(out, "end", e->end - (e->end < LOCK_END));

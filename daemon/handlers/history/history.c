@@ -214,12 +214,14 @@ static void put_author(const struct history_change *c, struct json_writer *out)
 		json_hex(out, "key_id", c->author.key_id);
 	if (c->author.name.len)
 		json_bytes(out, "name", c->author.name);
-	if (c->author.node.len)
+	if (history_author_node(&c->author).len)
 		json_bytes(out, "node", history_author_node(&c->author));
-	if (claim.is_set)
+	if (claim.is_set && c->author.key_id.len)
 		json_u64(out, "claimed_uid", claim.uid);
 	if (claim.name.len)
 		json_bytes(out, "claimed_user", claim.name);
+	if (claim.sudo_user.len)
+		json_bytes(out, "sudo_user", claim.sudo_user);
 }
 
 /* Round up, so that the state at this time includes the change. */
@@ -551,19 +553,27 @@ static int put_edits(struct listing *l, struct edit_reader *reader)
 }
 
 /* Advance l->search.from to the end of the page. */
-static int list_edits(struct listing *l)
+static struct edit_scope scope_of(const struct listing *l)
 {
 	const struct history_args *a = l->args;
 	const struct request *r = l->scan.request;
 	struct edit_scope scope = {l->search.tenant, l->search.path,
 	    r->args.common.has_space ? r->space : 0,
 	    tally_buf_bytes(&l->author)};
+
+	if (a->has_blob)
+		scope.space = a->blob ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+	return scope;
+}
+
+static int list_edits(struct listing *l)
+{
+	const struct history_args *a = l->args;
+	const struct edit_scope scope = scope_of(l);
 	uint64_t after = l->search.from.revision - 1, earlier = a->min_start;
 	struct edit_reader reader;
 	int err = 0;
 
-	if (a->has_blob)
-		scope.space = a->blob ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
 	if (!a->cursor && earlier > after + 1) {
 		err = edit_rewind(l->txn, &scope, &earlier);
 		after = MAX(after, earlier);
@@ -779,6 +789,16 @@ static int put_page(struct listing *l)
 	return err;
 }
 
+static int include_listed(struct listing *l)
+{
+	const struct edit_scope scope = scope_of(l);
+	const int err =
+	    point_include_listed(l->txn, &scope, l->args->since, &l->since);
+
+	l->search.from = (struct history_id){l->since + 1, 0};
+	return err;
+}
+
 static int run_listing(struct job *j)
 {
 	struct listing *l = list_of(j, struct listing, scan.job);
@@ -790,6 +810,8 @@ static int run_listing(struct job *j)
 	if (!err)
 		err = store_begin_read(
 		    l->scan.request->host->opts.store, &l->txn);
+	if (!err && !l->args->cursor)
+		err = include_listed(l);
 	if (!err)
 		err = put_page(l);
 	tally_buf_fini(&l->author);

@@ -263,6 +263,11 @@ static int resolve_revert(struct run *r)
 	    .may_restore = u->may_restore};
 	if (!err && u->since)
 		err = resolve_bound(r, u->since, &r->cmd->undo.first);
+	if (!err)
+		err = point_include_listed(r->txn,
+		    &(struct edit_scope){tenant.id, r->cmd->key,
+			undo_space(r->cmd), r->cmd->undo.author},
+		    u->since, &r->cmd->undo.first);
 	r->cmd->undo.first += u->since != NULL;
 	r->cmd->undo.last = UINT64_MAX;
 	if (!err && u->until)

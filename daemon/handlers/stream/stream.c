@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/util/cluster_clock.h"
 
 enum {
 	QUEUED_MAX = 256 << 10, /* unsent bytes at which a stream pauses */
@@ -244,6 +245,12 @@ static void run(struct stream *s)
 {
 	struct request *r = s->request;
 
+	/* The client resumes with a new credential, and its present groups. */
+	if (r->client.has_credential &&
+	    cluster_clock_ns() / NS_PER_MS >= r->client.credential_expires_ms) {
+		stream_end(s);
+		return;
+	}
 	if (http_stream_queued(r->http) > QUEUED_MAX ||
 	    (feed_skip(&s->feed) && !refill(s)))
 		return;

@@ -7,6 +7,9 @@
 #include <inttypes.h>
 #include <sodium.h>
 
+#include "daemon/api/credential.h"
+#include "daemon/util/cluster_clock.h"
+
 enum {
 	KEYS_PAGE_MAX = 10000,
 	KEY_CREATIONS_MAX = 16,
@@ -521,4 +524,48 @@ int handle_alias_list(struct request *r)
 	(void)reply_begin(r);
 	put_aliases(r, r->client.key);
 	return reply_json(r);
+}
+
+/* --- The credentials of users */
+
+static int check_may_vouch(struct request *r)
+{
+	const struct client *c = &r->client;
+
+	if (c->has_credential)
+		return request_fail(r, TALLY_EPERM,
+		    "a credential cannot obtain another; read a new one from the mount");
+	if (!c->has_key)
+		return request_fail(r, TALLY_EPERM,
+		    "a credential requires an API key; the users of a node connect to its socket");
+	if (!c->names_caller)
+		return request_fail(r, TALLY_EPERM,
+		    "a credential is for a user other than root, in X-Tally-Caller; root uses the API key");
+	/* A credential has the tenant of its key. */
+	if (!c->is_confined && !tally_tenant_is_default(c->tenant))
+		return request_fail(r, TALLY_EPERM,
+		    "a credential requires an API key of the selected tenant");
+	return 0;
+}
+
+int handle_credential(struct request *r, const struct credential_args *a)
+{
+	const struct credential credential = {
+	    .issued_ms = cluster_clock_ns() / NS_PER_MS,
+	    .is_read_only = a->read_only,
+	    .caller = r->headers.caller,
+	    .user = r->headers.user.name};
+	struct tally_buf text = tally_buf(HTTP_HEAD_MAX);
+	int err = check_may_vouch(r);
+
+	if (!err)
+		err = credential_issue(r, &credential, &text);
+	if (!err)
+		err = text.err;
+	if (!err) {
+		reply_header(r, "Cache-Control: no-store");
+		json_text(reply_begin(r), "credential", tally_buf_bytes(&text));
+	}
+	tally_buf_fini(&text);
+	return err ? err : reply_json(r);
 }

@@ -65,6 +65,8 @@ static void set_reporter(struct request *r, struct rollout_report *report)
 	propose_set_author(r, &author);
 	report->owner = r->client.has_key ? get_be64(r->client.root_key.bytes)
 					  : author.author_uid;
+	if (r->client.has_credential)
+		report->owner += r->headers.user.uid;
 	report->key = r->client.has_key ? get_be64(r->client.key.bytes) : 0;
 	rollout_copy_text(
 	    report->reporter, sizeof(report->reporter), author.name);

@@ -3,11 +3,13 @@
 
 import {V1, json, pathOf, showPath} from './api.js';
 import {dialog, notify} from './dialog.js';
-import {badge, button, card, code, count, empty, failure, h, table, update} from './dom.js';
+import {badge, button, card, code, count, duration, empty, failure, h, table, update} from './dom.js';
 
 const LIMIT = 500;
 
 const nameOf = l => l.space ? `/${l.space}/${showPath(pathOf(l, 'key'))}` : `deleted inode ${l.ino}`;
+
+const label = (l, name) => h('span.name', {}, name in l || `${name}_base64` in l ? showPath(pathOf(l, name)) : '–');
 
 const stateOf = l => l.revoked ? badge('bad', 'revoked') : l.granted ? badge('good', 'held') : badge('warn', 'waiting');
 
@@ -39,10 +41,10 @@ function showLocks({tenant, isAdmin}, {locks, more}) {
   const rows = locks.map(l => ({...l, name: nameOf(l)}))
     .sort((a, b) => a.name.localeCompare(b.name) || b.granted - a.granted);
   return [
-    table(['File', 'State', 'Mode', 'Holder', '>Process', '>Session', '>Fence', ''], rows.map(l => [
+    table(['File', 'State', 'Mode', 'Holder', 'User', 'Command', '>Process', '>Age', ''], rows.map(l => [
       h('strong.name', {}, l.name), stateOf(l),
       l.type + (l.kind === 'posix' ? `, bytes ${l.start} to ${l.end.length > 18 ? 'end' : l.end}` : ''),
-      h('span.name', {}, showPath(pathOf(l, 'holder'))), l.pid || '–', code(l.session), l.fence ? code(l.fence) : '–',
+      label(l, 'holder'), label(l, 'user'), label(l, 'command'), l.pid || '–', l.granted ? duration(l.age) : '–',
       isAdmin && l.granted && !l.revoked && l.space && button('Release', () => release(tenant, l), '.small')])),
     more && h('p.quiet', {}, `Only the first ${count(LIMIT)} are shown; `, code('tally lock list'), ' lists more.')];
 }

@@ -519,30 +519,6 @@ static int fetch_last_rows(struct cli *c)
 	return status ? status : limit_changes(c, oldest_item);
 }
 
-void cli_warn_of_since(const struct cli *c)
-{
-	const char *since = call_get(&c->call, "since");
-	char before[32];
-	struct cli sub;
-	tally_nsec ns;
-
-	/* A listed time has milliseconds, and is rounded up. */
-	if (!since || !strchr(since, '.') || !tally_clock_parse(since, &ns))
-		return;
-	tally_clock_rfc3339(ns - NS_PER_MS, before);
-	begin_listing(c, 0, 0, &sub);
-	copy_argument(c, "author", &sub);
-	call_unset(&sub.call, "after");
-	call_put_text(&sub.call, "since", before);
-	call_put_text(&sub.call, "until", since);
-	if (!c->given[CLI_JSON] && !request_page(&sub) && rows_of(&sub))
-		(void)fprintf(stderr,
-		    "tally: warning: --since selects what follows the edit of %s; "
-		    "to include that edit, give the revision before its first\n",
-		    since);
-	end_listing(&sub);
-}
-
 /* In a pipe the history is a log, with exactly one line per edit. */
 int cli_history(struct cli *c)
 {

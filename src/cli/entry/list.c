@@ -249,10 +249,23 @@ static const char *lock_state(const cJSON *lock)
 	return cli_flag(lock, "granted") ? "held" : "waiting";
 }
 
+const char *cli_lock_age(const cJSON *lock, struct tally_duration_text *buf)
+{
+	char *to = buf->text;
+
+	if (!cJSON_HasObjectItem(lock, "age"))
+		return "-";
+	*buf = tally_duration_format((double)json_get_u64(lock, "age"));
+	for (const char *from = to; (*to = *from); from++)
+		to += *from != ' ';
+	return buf->text;
+}
+
 static bool take_lock(struct list_state *l, const cJSON *lock)
 {
 	struct columns *t = &l->table;
 	struct tally_buf path = tally_buf(SIZE_MAX);
+	struct tally_duration_text age;
 
 	call_put_number(&l->c->call, "offset", UINT64_MAX - l->left + 1);
 	if (l->c->given[CLI_JSON])
@@ -264,7 +277,8 @@ static bool take_lock(struct list_state *l, const cJSON *lock)
 		    cli_field(lock, "end"));
 	else
 		columns_addf(t, "all");
-	columns_add_members(t, lock, "holder|pid");
+	columns_add_members(t, lock, "holder|user|command|pid");
+	columns_addf(t, "%s", cli_lock_age(lock, &age));
 	columns_add(t, cli_json_name(lock, "key", 0, &path)
 			   ? tally_buf_bytes(&path)
 			   : tally_bytes_str("(deleted)"));
@@ -276,7 +290,7 @@ int cli_locks(struct cli *c)
 {
 	return list_run(&(struct list_state){.c = c,
 	    .left = UINT64_MAX,
-	    .headings = "state|type|range|holder|>pid|path",
+	    .headings = "state|type|range|holder|user|command|>pid|>age|path",
 	    .array = "locks",
 	    .take = take_lock});
 }

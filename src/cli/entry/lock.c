@@ -28,7 +28,6 @@ enum {
 	LOCK_LEASE_S = 15,
 	LOCK_LEASE_MIN_S = 2,
 	LOCK_LEASE_MAX_S = 300,
-	LOCK_NAME_LEN = 64, /* descriptive session name */
 	LOCK_FENCE_LEN = 64,
 	LOCK_RENEW_MAX_MS = 10000, /* for one renewal of a held lock */
 	LOCK_CALL_MS = 2000,
@@ -242,15 +241,13 @@ static void lock_release(struct lock_run *r)
 static int lock_open(struct lock_run *r)
 {
 	tally_msec began = tally_clock_mono_ms();
-	char host[LOCK_NAME_LEN / 2] = "", holder[LOCK_NAME_LEN + 1];
+	char *holder = tally_holder_name(NULL);
 	int err;
 
-	(void)gethostname(host, sizeof(host) - 1);
-	(void)snprintf(holder, sizeof(holder), "%s:%ld %s", host,
-	    (long)getpid(), r->c->tail[0]);
 	cli_begin(r->c, "lock_open");
 	call_put_number(&r->c->call, "ttl", (uint64_t)(r->lease_ms / MS_PER_S));
 	call_put_text(&r->c->call, "name", holder);
+	free(holder);
 	cli_wait_begin(r->c);
 	do {
 		r->rollbacks = tally_rollbacks(r->c->t);
@@ -270,6 +267,7 @@ static int lock_open(struct lock_run *r)
 static int lock_request(struct lock_run *r)
 {
 	struct cli *c = r->c;
+	char *command = tally_command_name(c->tail[0]);
 	int err;
 
 	do {
@@ -279,6 +277,7 @@ static int lock_request(struct lock_run *r)
 			(void)lock_renew(r);
 		call = lock_begin(r, "lock_acquire");
 		call_put_text(call, "key", r->name);
+		call_put_text(call, "command", command);
 		call_put_text(
 		    call, "shared", c->given[CLI_SHARED] ? "true" : "false");
 		call_put_text(
@@ -286,6 +285,7 @@ static int lock_request(struct lock_run *r)
 		err = lock_send(r, NULL);
 	} while (lock_is_transient(err) && !lock_signal && !r->lost &&
 		 cli_wait_again(c, err, lock_timeout_ms(r)));
+	free(command);
 	if (err)
 		return err;
 	r->ino = json_get_u64(cli_json(c), "ino");

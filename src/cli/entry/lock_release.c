@@ -89,15 +89,30 @@ static void add_other_locks(cJSON *holder, const cJSON *locks)
 			    others, cJSON_Duplicate(lock, true));
 }
 
+static void print_member(const cJSON *holder, const char *member)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	if (cli_json_member(holder, member, &text)) {
+		(void)printf(", %s ", member);
+		cli_print_name(tally_buf_bytes(&text));
+	}
+	tally_buf_fini(&text);
+}
+
 static void print_holder(const cJSON *holder)
 {
 	const cJSON *others = cJSON_GetObjectItem(holder, "other_locks");
 	struct tally_buf name = tally_buf(SIZE_MAX);
+	struct tally_duration_text age;
 
 	(void)cli_json_member(holder, "holder", &name);
 	(void)fputs("held by ", stdout);
 	cli_print_name(name.len ? tally_buf_bytes(&name)
 				: tally_bytes_str("an unnamed client"));
+	print_member(holder, "user");
+	print_member(holder, "command");
+	(void)printf(", for %s", cli_lock_age(holder, &age));
 	if (json_get_u64(holder, "pid"))
 		(void)printf(", process %s", cli_field(holder, "pid"));
 	(void)printf(", session %" PRIu64 "\n", session_of(holder));

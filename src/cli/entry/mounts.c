@@ -26,6 +26,7 @@
 #include "base/libc.h"
 #include "base/mem.h"
 #include "base/process_group.h"
+#include "client/mount_table.h"
 #include "client/settings.h"
 
 enum {
@@ -179,52 +180,7 @@ static struct query_result query_run(const struct mounts *m, query_fn *fn,
 	return result;
 }
 
-/* --- the mount table */
-
-struct mount_entry {
-	const char *device; /* the same for all bind mounts of one tallyfs */
-	const char *path;
-	const char *source;
-};
-
-/* Remove the first field from *line, and decode its octal escapes in place. */
-static const char *take_field(char **line)
-{
-	char *field = strsep(line, " \n"), *to = field;
-
-	if (!field)
-		return "";
-	for (const char *from = field; *from; to++) {
-		if (*from == '\\' && strspn(from + 1, "01234567") >= 3) {
-			const char digits[] = {from[1], from[2], from[3], '\0'};
-
-			*to = (char)strtol(digits, NULL, 8);
-			from += 4;
-		} else {
-			*to = *from++;
-		}
-	}
-	*to = '\0';
-	return field;
-}
-
-/* Parse a line of mountinfo (proc(5)). Returns false for other file systems. */
-static bool parse_entry(char *line, struct mount_entry *out)
-{
-	static const char type[] = " - fuse.tallyfs ";
-	char *rest = strstr(line, type);
-
-	if (!rest)
-		return false;
-	rest += strlen(type);
-	out->source = take_field(&rest);
-	(void)take_field(&line); /* ID */
-	(void)take_field(&line); /* parent */
-	out->device = take_field(&line);
-	(void)take_field(&line); /* root */
-	out->path = take_field(&line);
-	return true;
-}
+/* --- lists of strings */
 
 static void strings_add(struct tally_buf *list, const char *text)
 {
@@ -384,7 +340,7 @@ static int sync_input(
 
 int mounts_sync(struct mounts *m, const char *cluster, struct tally_errmsg *msg)
 {
-	static const char table_path[] = "/proc/self/mountinfo";
+	static const char table_path[] = MOUNT_TABLE_PATH;
 	FILE *table = fopen(table_path, "re");
 	struct tally_buf devices = tally_buf(SIZE_MAX);
 	char *line = NULL;
@@ -400,7 +356,8 @@ int mounts_sync(struct mounts *m, const char *cluster, struct tally_errmsg *msg)
 	while (!err && getline(&line, &size, table) > 0) {
 		struct mount_entry e;
 
-		if (!parse_entry(line, &e) || strings_have(&devices, e.device))
+		if (!mount_table_parse(line, &e) ||
+		    strings_have(&devices, e.device))
 			continue;
 		err = sync_mount(m, &e, cluster, msg);
 		if (err == TALLY_ENOTFOUND)

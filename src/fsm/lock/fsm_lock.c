@@ -661,6 +661,8 @@ static int lock_request(const struct cmd *op, struct lock_entry *out)
 	    .wait = op->lock.wait,
 	    .pid = op->lock.pid,
 	    .type = op->lock.is_shared ? LOCK_SHARED : LOCK_EXCLUSIVE};
+	lock_set_label(out->user, op->lock.user);
+	lock_set_label(out->command, op->lock.command);
 	return out->start > out->end || out->end > LOCK_END ? TALLY_EINVAL : 0;
 }
 

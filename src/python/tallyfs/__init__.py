@@ -22,6 +22,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import encodings.idna  # noqa: F401; a fork during its implicit import would block the child
+import errno
 import functools
 import json
 import math
@@ -33,6 +34,7 @@ import select
 import socket
 import ssl
 import struct
+import sys
 import threading
 import time
 import weakref
@@ -246,14 +248,32 @@ def _header(name: str, value: str | None) -> str:
     return f"{name}: {value}\r\n" if value else ""
 
 
+def _is_user_name(name: str) -> bool:
+    return name.isprintable() and bool(re.fullmatch(b"[^:/]{1,63}", name.encode()))
+
+
 @functools.lru_cache(maxsize=None)
 def _user_header(uid: int) -> str:
     """Name a user for the history, since the nodes may not have its account."""
     with contextlib.suppress(KeyError):
         name = pwd.getpwuid(uid).pw_name
-        if name.isprintable() and re.fullmatch(b"[^:/]{1,63}", name.encode()):
+        if _is_user_name(name):
             return f"X-Tally-User: {uid}:{name}\r\n"
     return f"X-Tally-User: {uid}\r\n"
+
+
+def _sudo_header() -> str:
+    """Name the person under sudo. Root is none, and uses it to run the jobs of others."""
+    name = os.environ.get("SUDO_USER", "root")
+    if name == "root" or os.environ.get("SUDO_UID") == str(os.geteuid()):
+        return ""
+    return _header("X-Tally-Sudo-User", name) if _is_user_name(name) else ""
+
+
+def _command_name() -> str:
+    """Return the name of the script, or of the interpreter if that was given an option."""
+    script = sys.argv[0] if sys.argv else ""
+    return os.path.basename(script if script[:1] not in ("", "-") else sys.executable or "python")
 
 
 def _keep_alive(connection: socket.socket) -> None:
@@ -394,6 +414,150 @@ def _lookup(address: tuple[str, int]) -> _Lookup:
     if address not in _lookups:
         _lookups[address] = _between_forks(_Lookup, *address)
     return _lookups[address]
+
+
+# --- Credentials from the host's mount; see src/client/client_credential.c for the reasons
+
+_CREDENTIAL = re.compile(r"tally_user_[0-9a-f]{16}_[\w-]{36,}")  # with its key's ID
+_RENEW_AGE_S, _USABLE_AGE_S = 60, 240
+
+
+class _Mount(NamedTuple):
+    device: str
+    path: str
+    source: str
+
+
+def _mounts_of_root() -> list[_Mount]:
+    def decode(field: bytes) -> str:
+        return os.fsdecode(re.sub(rb"\\([0-3][0-7]{2})", lambda m: bytes([int(m[1], 8)]), field))
+
+    mounts = []
+    with contextlib.suppress(FileNotFoundError), open("/proc/self/mountinfo", "rb") as table:
+        for line in table:
+            own, _, common = (part.split(b" ") for part in line.partition(b" - fuse.tallyfs "))
+            if b",user_id=0," in common[-1]:
+                mounts.append(_Mount(decode(own[2]), decode(own[4]), decode(common[0])))
+    return mounts
+
+
+def _boot_time() -> float:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+class _Credentials:
+    """Stands in for a key file that this user may not read."""
+
+    def __init__(self, nodes: str, key_file: str) -> None:
+        self.addresses, self.key_file = _addresses(nodes), key_file
+        self.newest = "", -math.inf  # its text, and when it was requested
+        self.error: Refused | None = None  # of the last attempt
+        self.fetch: tuple[int, threading.Event] | None = None  # its process, and its end
+        if not _mounts_of_root():
+            raise self._no_mount()
+
+    def _no_mount(self) -> Refused:
+        kind = Denied if self.newest[1] == -math.inf else Unavailable
+        return kind(f"this user may not read the API key in {self.key_file}, and has no access to "
+                    "a mount of root that uses it; start that mount, use sudo, or name a key of "
+                    "your own in TALLY_KEY (see tally-client.conf(5))", "TALLY_EACCES")
+
+    def _shares_address(self, source: str) -> bool:
+        with contextlib.suppress(ValueError):
+            return bool(self.addresses & _addresses(source))
+        return False
+
+    def _open_root(self, mount: _Mount, cleanup: contextlib.ExitStack) -> int | None:
+        """Return a descriptor of the mount, if it uses our key file and one of our addresses."""
+        try:
+            root = os.open(mount.path, os.O_PATH | os.O_DIRECTORY)
+            cleanup.callback(os.close, root)
+            device = os.fstat(root).st_dev
+            if f"{os.major(device)}:{os.minor(device)}" != mount.device:
+                return None
+            settings = os.getxattr(f"/proc/self/fd/{root}", "system.tally.settings")
+        except OSError:
+            return None
+        key_file, _, source = os.fsdecode(settings).rpartition("\n")
+        return root if key_file == self.key_file and self._shares_address(source) else None
+
+    @staticmethod
+    def _read(root: int) -> str:
+        try:
+            file = os.open("ctl/credential", os.O_RDWR, dir_fd=root)
+        except OSError as cause:
+            if cause.errno != errno.EROFS:
+                raise
+            file = os.open("ctl/credential", os.O_RDONLY, dir_fd=root)
+        try:
+            match = _CREDENTIAL.match(os.read(file, 4096).decode("latin-1"))
+        finally:
+            os.close(file)
+        if not match:
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return match[0]
+
+    def _fetch(self) -> Refused | None:
+        began = _boot_time()
+        for mount in sorted(_mounts_of_root(), key=lambda m: not self._shares_address(m.source)):
+            try:
+                with contextlib.ExitStack() as cleanup:
+                    root = self._open_root(mount, cleanup)
+                    if root is not None:
+                        self.newest = self._read(root), began
+                        return None
+            except OSError as cause:
+                message = (f"the mount {mount.path} cannot vouch for this user: {cause.strerror}; "
+                           "for the cause, read its ctl/last_error or run `tally health`")
+                if cause.errno in (errno.EACCES, errno.EPERM, errno.ENXIO):
+                    return Denied(message, "TALLY_EACCES")
+                return Unavailable(message, "TALLY_ECONN")
+        return self._no_mount()
+
+    def _run(self, done: threading.Event) -> None:
+        try:
+            self.error = self._fetch()
+        finally:
+            done.set()
+
+    def _start(self) -> threading.Event:
+        """Return the end of the pending attempt, or of a new one."""
+        fetch = self.fetch
+        if fetch and fetch[0] == os.getpid() and not fetch[1].is_set():
+            return fetch[1]
+        done = threading.Event()
+        thread = threading.Thread(target=self._run, args=[done], name="tallyfs credential",
+                                  daemon=True)
+        try:
+            thread.start()
+        except RuntimeError:  # as while the interpreter exits
+            self._run(done)
+        self.fetch = os.getpid(), done
+        return done
+
+    def get(self, deadline: float) -> str:
+        """Return a credential that has not expired, or raise Refused."""
+        error: Refused = Unavailable(
+            "the host's mount, which must vouch for this user, is not responding", "TALLY_ECONN")
+        while True:
+            text, obtained = self.newest
+            age = _boot_time() - obtained if text else math.inf
+            if age < _USABLE_AGE_S:
+                if age >= _RENEW_AGE_S:
+                    self._start()
+                return text
+            if not self._start().wait(_limit(math.inf, deadline)):
+                raise error
+            if self.error:
+                error = self.error
+                if not isinstance(error, Unavailable) or time.monotonic() >= deadline:
+                    raise error
+                time.sleep(0.25)
+
+    def discard(self, text: str) -> None:
+        newest, obtained = self.newest
+        if newest == text:
+            self.newest = "", obtained
 
 
 # --- Connections
@@ -791,8 +955,12 @@ class _Cluster:
                  timeout: float) -> None:
         self.nodes = _shuffle(_parse_nodes(nodes))
         self.timeout = timeout
-        self.key = _read_key(key_file) if key_file else ""
         self.key_file = os.path.abspath(key_file) if key_file else ""
+        self.key, self.credentials = "", None
+        with contextlib.suppress(PermissionError):
+            self.key = _read_key(key_file) if key_file else ""
+        if key_file and not self.key:
+            self.credentials = _Credentials(nodes, self.key_file)
         self.tenant_header = _header("X-Tally-Tenant", None if tenant == "default" else tenant)
         uses_tls = any(node.scheme == "https" for node in self.nodes)
         self.ca_file = os.path.abspath(ca_file) if ca_file else None
@@ -902,10 +1070,13 @@ class _Cluster:
         if key:
             head += _header("Authorization", "Bearer " + key)
             head += _header("X-Tally-Key-Tenant", self.key_tenant)
-        if key and request.is_write:
-            head += _user_header(os.geteuid())
-        if key and node.scheme:
-            head += f"X-Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
+        if request.is_write:
+            head += _sudo_header()
+        if key and not _CREDENTIAL.match(key):  # that names its user
+            if request.is_write:
+                head += _user_header(os.geteuid())
+            if node.scheme:
+                head += f"X-Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
         with self.mutex:
             if node.instance:
                 head += f"X-Tally-Seen: {node.instance} {node.revision}\r\n"
@@ -983,10 +1154,19 @@ class _Cluster:
         return _Response(status, headers, body)
 
     def reload_key(self) -> str:
-        if os.path.isfile(self.key_file):  # a pipe can be read only once
+        if self.key and os.path.isfile(self.key_file):  # a pipe can be read only once
             with contextlib.suppress(OSError, ValueError):
                 self.key = _read_key(self.key_file)
         return self.key
+
+    def _current_key(self, request: _Request, earlier: str) -> str:
+        """Return the key or credential for the next attempt, or raise Refused."""
+        if not self.credentials:
+            return earlier
+        credential = self.credentials.get(request.deadline)
+        if request.may_be_applied and credential.split("_")[2] != earlier.split("_")[2]:
+            raise Denied("the host's API key has been replaced", "TALLY_EAUTH")
+        return credential
 
     def send(self, request: _Request, timeout: float | None = None) -> _Response:
         """Repeat a request until it has succeeded, or raise Refused or OutcomeUnknown."""
@@ -995,13 +1175,18 @@ class _Cluster:
         request.deadline = began + request.timeout
         key, rollbacks = self.key, self.rollbacks
         denying = set()
-        failures, has_response = 0, False
+        failures, has_response, has_replaced_credential = 0, False, False
         foreign = ""  # that says more than the silence of the other nodes
         tls_errors: dict[_Node, str] = {}  # so do these, until the node completes a handshake
         error: Refused
         while True:
             if self.is_closed:
                 error = Refused("the client is closed", "TALLY_EINVAL")
+                break
+            try:
+                key = self._current_key(request, key)
+            except Refused as refusal:
+                error = refusal
                 break
             node = self.current
             data = self._encode(request, node, key, failures >= len(self.nodes))
@@ -1044,8 +1229,13 @@ class _Cluster:
                     raise Gap(str(error), error.code)
                 if response.status < 500 and error.code not in _TRANSIENT | _INCONCLUSIVE:
                     raise error  # this is also the result of any earlier attempt
+                was_replaced = has_replaced_credential
+                has_replaced_credential = response.status == 401
+                if response.status == 401 and self.credentials and not was_replaced:
+                    self.credentials.discard(key)
+                    continue
                 # A repetition is recognized only if it has the same API key.
-                if response.status == 401 and not request.may_be_applied:
+                if response.status == 401 and self.key and not request.may_be_applied:
                     if self.reload_key() != key:
                         key = self.key
                         continue
@@ -1184,18 +1374,6 @@ def _addresses(*lists: str) -> set[object]:
     return {(node.scheme, node.address) for text in lists for node in _parse_nodes(text)}
 
 
-def _check_key(key_file: str, path: str) -> None:
-    try:
-        os.close(os.open(key_file, os.O_RDONLY | os.O_NONBLOCK))
-    except PermissionError:
-        raise Denied(
-            f"this user may not read {key_file}, the API key in {path}; "
-            "use sudo, or the files in the mount's ctl/ directory, "
-            "or get your own key from an administrator (`tally key create NAME --owner USER`) "
-            "and name its file in TALLY_KEY; see tally-client.conf(5)",
-            "TALLY_EACCES") from None
-
-
 def _settings(nodes: str | None, key_file: str | None, ca_file: str | None,
               tenant: str | None) -> tuple[str, str | None, str | None, str | None]:
     """Complete the arguments from the environment and client.conf."""
@@ -1217,8 +1395,6 @@ def _settings(nodes: str | None, key_file: str | None, ca_file: str | None,
         if taken_key and key_file == "":
             raise ValueError("key_file or TALLY_KEY is empty; name a key file, "
                              f"or omit it to use the API key in {path}")
-        if taken_key:
-            _check_key(taken_key, path)
         return nodes, key_file or taken_key, ca_file or conf.get("TALLY_CA"), tenant or taken_tenant
     if used & known and (taken_key or taken_tenant):
         raise ValueError(f"only some of the addresses are in {path}, so its "
@@ -1645,7 +1821,7 @@ class Client(_Operations):
 
     def _acquire(self, path: str, ttl: int, deadline: float, shared: bool) -> Lock:
         call = _Operations(self._cluster, None).call  # TALLY_FENCE is for data only
-        holder = f"{socket.gethostname()[:48]}:{os.getpid()}"
+        holder = f"{socket.gethostname()}:{os.getpid()}"
         session, seen = "", 0
         has_begun = False
         while True:
@@ -1657,7 +1833,7 @@ class Client(_Operations):
                 left = deadline - time.monotonic()
                 # Repeating this retains the place in the queue.
                 grant = call("POST", "lock/acquire", key=path, session=session, shared=shared,
-                             wait=left > 0)
+                             command=_command_name(), wait=left > 0)
                 if grant["granted"]:
                     return Lock(self._cluster, grant, ttl)
                 seen = call("GET", "lock/wait", session=session, seen=seen, timeout_ms=math.ceil(

@@ -11,7 +11,7 @@
 #include "wire/record/api_key.h"
 #include "wire/replication/cmd.h"
 
-enum { NUMBER_MAX = 24, ESCAPED_MAX = 3 * UINT8_MAX };
+enum { NUMBER_MAX = HISTORY_NUMBER_MAX, ESCAPED_MAX = 3 * UINT8_MAX };
 
 static const char EXPIRY[] = "expiry", KEY[] = "key:", USER[] = "user:";
 
@@ -26,6 +26,10 @@ void history_claim_encode(
 	tally_buf_u8(out, 0); /* which no node's name contains */
 	tally_buf_le32(out, claim->uid);
 	tally_buf_put(out, claim->name.p, claim->name.len);
+	if (!claim->sudo_user.len)
+		return;
+	tally_buf_u8(out, 0);
+	tally_buf_put(out, claim->sudo_user.p, claim->sudo_user.len);
 }
 
 struct tally_bytes history_author_node(const struct history_author *a)
@@ -39,12 +43,15 @@ struct history_claim history_author_claim(const struct history_author *a)
 {
 	const size_t uid_at = history_author_node(a).len + 1;
 	const size_t name_at = uid_at + sizeof(uint32_t);
+	struct history_claim claim = {.is_set = true};
 
 	if (a->node.len < name_at)
 		return (struct history_claim){0};
-	return (struct history_claim){.is_set = true,
-	    .uid = get_le32(a->node.p + uid_at),
-	    .name = tally_bytes(a->node.p + name_at, a->node.len - name_at)};
+	claim.uid = get_le32(a->node.p + uid_at);
+	claim.sudo_user =
+	    tally_bytes(a->node.p + name_at, a->node.len - name_at);
+	claim.name = tally_bytes_cut(&claim.sudo_user, '\0');
+	return claim;
 }
 
 bool history_claims_agree(
@@ -55,6 +62,8 @@ bool history_claims_agree(
 
 	if (x.is_set != y.is_set || x.uid != y.uid)
 		return false;
+	if (!tally_bytes_eq(x.sudo_user, y.sudo_user))
+		return false;
 	/* A client omits the name while its name service is slow. */
 	if (!x.name.len || !y.name.len)
 		return true;
@@ -62,28 +71,69 @@ bool history_claims_agree(
 	return tally_bytes_eq(x.name, y.name);
 }
 
-/* Format the ID of the API key, or else the number of the user. */
-static struct tally_bytes number(
-    const struct history_author *a, char buf[NUMBER_MAX])
+/* --- The parts of an author */
+
+/* A user, host or key. It is absent if it has neither a name nor a number. */
+struct part {
+	struct tally_bytes name;
+	char number[NUMBER_MAX];
+};
+
+struct parts {
+	struct part person;
+	struct part host; /* the API key, or else the node of the socket */
+	struct part user; /* that the person has become through sudo */
+};
+
+static struct part user_part(struct tally_bytes name, uint32_t uid)
 {
-	if (a->key_id.len == APIKEY_ID_LEN)
-		(void)snprintf(
-		    buf, NUMBER_MAX, "%016" PRIx64, get_be64(a->key_id.p));
-	else
-		(void)snprintf(buf, NUMBER_MAX, "%" PRIu32, a->uid);
-	return tally_bytes_str(buf);
+	struct part p = {.name = name};
+
+	(void)snprintf(p.number, NUMBER_MAX, "%" PRIu32, uid);
+	return p;
 }
 
+static struct parts parts_of(const struct history_author *a)
+{
+	const struct history_claim claim = history_author_claim(a);
+	struct parts p = {0};
+
+	if (a->key_id.len != APIKEY_ID_LEN) {
+		p.person = user_part(a->name, a->uid);
+		p.host.name = history_author_node(a);
+	} else {
+		if (claim.is_set)
+			p.person = user_part(claim.name, claim.uid);
+		p.host.name = a->name;
+		(void)snprintf(p.host.number, NUMBER_MAX, "%016" PRIx64,
+		    get_be64(a->key_id.p));
+	}
+	if (claim.sudo_user.len) {
+		p.user = p.person;
+		p.person = (struct part){.name = claim.sudo_user};
+	}
+	return p;
+}
+
+static struct tally_bytes part_text(const struct part *p)
+{
+	return p->name.len ? p->name : tally_bytes_str(p->number);
+}
+
+/* --- Formatting */
+
+/* Escape the separators too, except in the place that precedes them all. */
 static struct tally_bytes escape(
-    struct tally_bytes name, uint8_t buf[ESCAPED_MAX])
+    struct tally_bytes name, bool is_person, uint8_t buf[ESCAPED_MAX])
 {
 	static const uint8_t digits[] = "0123456789ABCDEF";
+	const char *special = is_person ? "%/" : "%/@";
 	size_t len = 0;
 
 	for (size_t i = 0; i < name.len && i < UINT8_MAX; i++) {
 		const uint8_t byte = name.p[i];
 
-		if (byte > ' ' && byte <= '~' && byte != '%') {
+		if (byte > ' ' && byte <= '~' && !strchr(special, byte)) {
 			buf[len++] = byte;
 			continue;
 		}
@@ -94,51 +144,53 @@ static struct tally_bytes escape(
 	return tally_bytes(buf, len);
 }
 
+static void put_part(
+    const char *separator, const struct part *p, struct tally_buf *out)
+{
+	uint8_t buf[ESCAPED_MAX];
+	const struct tally_bytes text = escape(part_text(p), !*separator, buf);
+
+	if (!text.len)
+		return;
+	tally_buf_str(out, separator);
+	tally_buf_put(out, text.p, text.len);
+}
+
 void history_author_format(
     const struct history_change *c, struct tally_buf *out)
 {
-	const struct history_author *a = &c->author;
-	const struct history_claim claim = history_author_claim(a);
-	uint8_t buf[ESCAPED_MAX];
-	char digits[NUMBER_MAX];
-	struct tally_bytes text;
+	const struct parts p = parts_of(&c->author);
 
 	if (history_is_expiry(c)) {
 		tally_buf_str(out, EXPIRY);
 		return;
 	}
-	if (a->key_id.len)
-		tally_buf_str(out, KEY);
-	text = a->name.len ? escape(a->name, buf) : number(a, digits);
-	tally_buf_put(out, text.p, text.len);
-	if (!a->node.len)
-		return;
-	tally_buf_str(out, "@");
-	text = escape(history_author_node(a), buf);
-	tally_buf_put(out, text.p, text.len);
-	if (!claim.is_set)
-		return;
-	tally_buf_str(out, "/");
-	text = escape(claim.name, buf);
-	tally_buf_put(out, text.p, text.len);
-	if (!text.len)
-		tally_buf_printf(out, "%" PRIu32, claim.uid);
+	put_part("", &p.person, out);
+	put_part(part_text(&p.person).len ? "@" : KEY, &p.host, out);
+	put_part("/", &p.user, out);
 }
 
-static bool name_matches(struct tally_bytes name, struct tally_bytes pattern)
+struct tally_bytes history_author_person(
+    const struct history_author *a, struct history_person *buf)
+{
+	const struct part person = parts_of(a).person;
+
+	memcpy(buf->text, person.number, sizeof(buf->text));
+	return person.name.len ? person.name : tally_bytes_str(buf->text);
+}
+
+/* --- Matching */
+
+static bool part_matches(const struct part *p, struct tally_bytes pattern)
 {
 	uint8_t buf[ESCAPED_MAX];
 
-	return name.len && (tally_bytes_eq(name, pattern) ||
-			       tally_bytes_eq(escape(name, buf), pattern));
-}
-
-static bool who_matches(const struct history_author *a, struct tally_bytes who)
-{
-	char digits[NUMBER_MAX];
-
-	return name_matches(a->name, who) ||
-	       tally_bytes_eq(number(a, digits), who);
+	if (!pattern.len)
+		return false;
+	return tally_bytes_eq(p->name, pattern) ||
+	       tally_bytes_eq(tally_bytes_str(p->number), pattern) ||
+	       tally_bytes_eq(escape(p->name, true, buf), pattern) ||
+	       tally_bytes_eq(escape(p->name, false, buf), pattern);
 }
 
 static bool take_prefix(struct tally_bytes *text, const char *prefix)
@@ -151,59 +203,47 @@ static bool take_prefix(struct tally_bytes *text, const char *prefix)
 	return true;
 }
 
-/* Match ID[@NODE]. */
-static bool id_matches(
-    const struct history_author *a, struct tally_bytes pattern)
+/* Remove the last separator and what follows it from *text. Returns false,
+ * and changes nothing, unless that is the part p. */
+static bool take_part(
+    struct tally_bytes *text, char separator, const struct part *p)
 {
-	const uint8_t *at = memrchr(pattern.p, '@', pattern.len);
-	size_t len;
+	const uint8_t *at = memrchr(text->p, separator, text->len);
+	const size_t len = at ? (size_t)(at - text->p) : 0;
 
-	if (who_matches(a, pattern)) /* a name may contain "@" */
-		return true;
-	if (!at)
+	if (!at || !part_matches(p, tally_bytes(at + 1, text->len - len - 1)))
 		return false;
-	len = (size_t)(at - pattern.p);
-	return who_matches(a, tally_bytes(pattern.p, len)) &&
-	       name_matches(history_author_node(a),
-		   tally_bytes(at + 1, pattern.len - len - 1));
+	text->len = len;
+	return true;
 }
 
-/* Match ID[@NODE]/USER or, if may_omit_key, USER[@NODE]. */
-static bool claim_matches(const struct history_author *a,
-    struct tally_bytes pattern, bool may_omit_key)
+/* Match NAME or PERSON@HOST[/USER]. A name may contain "@". */
+static bool user_matches(const struct parts *p, struct tally_bytes pattern)
 {
-	const struct history_claim claim = history_author_claim(a);
-	const struct history_author user = {
-	    .uid = claim.uid, .name = claim.name, .node = a->node};
-	const uint8_t *slash = memrchr(pattern.p, '/', pattern.len);
-	size_t len;
-
-	if (!claim.is_set)
-		return false;
-	if (!slash)
-		return may_omit_key && id_matches(&user, pattern);
-	len = (size_t)(slash - pattern.p);
-	return id_matches(a, tally_bytes(pattern.p, len)) &&
-	       who_matches(
-		   &user, tally_bytes(slash + 1, pattern.len - len - 1));
+	if (part_matches(&p->person, pattern) ||
+	    part_matches(&p->user, pattern))
+		return true;
+	(void)take_part(&pattern, '/', &p->user);
+	return take_part(&pattern, '@', &p->host) &&
+	       part_matches(&p->person, pattern);
 }
 
 static bool matches(const struct history_change *c, struct tally_bytes pattern)
 {
-	const struct history_author *a = &c->author;
 	const bool wants_expiry =
 	    tally_bytes_eq(pattern, tally_bytes_str(EXPIRY));
-	const bool wants_key = take_prefix(&pattern, KEY);
+	const bool has_key = c->author.key_id.len;
+	struct parts p;
 
 	if (wants_expiry || history_is_expiry(c))
 		return wants_expiry && history_is_expiry(c);
-	if (wants_key) {
-		if (!a->key_id.len)
-			return false;
-	} else if (take_prefix(&pattern, USER) && a->key_id.len) {
-		return false;
-	}
-	return id_matches(a, pattern) || claim_matches(a, pattern, !wants_key);
+	p = parts_of(&c->author);
+	if (take_prefix(&pattern, KEY))
+		return has_key && part_matches(&p.host, pattern);
+	if (take_prefix(&pattern, USER))
+		return user_matches(&p, pattern);
+	return user_matches(&p, pattern) ||
+	       (has_key && part_matches(&p.host, pattern));
 }
 
 bool history_author_matches(
@@ -211,5 +251,7 @@ bool history_author_matches(
 {
 	if (!pattern.len || matches(c, tally_bytes_cut(&pattern, '\0')))
 		return true;
-	return pattern.len && !c->author.name.len && matches(c, pattern);
+	if (c->author.name.len || c->author.key_id.len)
+		return false;
+	return pattern.len && matches(c, pattern);
 }

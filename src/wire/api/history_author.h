@@ -2,14 +2,18 @@
  *
  * The author of a change as text, and the patterns that select authors:
  *
- *     alice@node1        a user; a number if the name is unknown
- *     key:deploy@node1   an API key; its ID if it has no name
- *     key:ops@node1/bob  the same, and the user that its client claimed to be
- *     192.0.2.7@node1    a TCP client without an API key
- *     expiry             the cluster, when a time to live ends
+ *     alice@db1        a user on that node's socket; a number if it has no name
+ *     alice@ops        a user of the host whose API key is named ops
+ *     alice@ops/root   the same person, acting as root through sudo
+ *     key:deploy       an API key whose client names no user
+ *     192.0.2.7        a TCP client without an API key
+ *     expiry           the cluster, when a time to live ends
  *
- * A change that was made with an API key belongs to that key. The claimed user
- * only divides the key's changes, and must never decide what a caller may do.
+ * A key without a name is shown by its ID. No text depends on the node that a
+ * TCP client has reached.
+ *
+ * A change that was made with an API key belongs to that key. A claim only
+ * divides an author's changes, and must never decide what a caller may do.
  * The functions are pure, so the state machine may call them.
  */
 #ifndef TALLY_WIRE_API_HISTORY_AUTHOR_H
@@ -17,13 +21,14 @@
 
 #include "wire/record/history.h"
 
-enum { HISTORY_CLAIM_NAME_MAX = 63 }; /* bytes */
+enum { HISTORY_CLAIM_NAME_MAX = 63, HISTORY_NUMBER_MAX = 24 }; /* bytes */
 
-/* A user of the client's host, for whom an API key was presented. */
+/* What a client has said about its user. */
 struct history_claim {
 	bool is_set; /* otherwise the rest is zero */
 	uint32_t uid;
-	struct tally_bytes name; /* empty if the client does not know it */
+	struct tally_bytes name;      /* empty if the client does not know it */
+	struct tally_bytes sudo_user; /* who has become that user; or empty */
 };
 
 /* Append a claim that is set to the name of a node in out, which makes it a
@@ -45,13 +50,28 @@ bool history_is_expiry(const struct history_change *c);
 void history_author_format(
     const struct history_change *c, struct tally_buf *out);
 
-/* Return true if the pattern is empty or selects the author. It is "expiry", or
- * [user:|key:]ID[@NODE], where ID is a name, a user's number or a key's ID.
- * A claimed user is selected by its name or number, either as a "/USER" after
- * its key's pattern, or as an ID without "user:" or "key:".
+struct history_person {
+	char text[HISTORY_NUMBER_MAX];
+};
+
+/* Return the name or number of the author's person alone, unescaped, or nothing
+ * for a key without a user. The result points into a or buf. */
+struct tally_bytes history_author_person(
+    const struct history_author *a, struct history_person *buf);
+
+/* Return true if the pattern is empty or selects the author. Users are given by
+ * name or number, and keys by name or ID:
+ *
+ *     PERSON@HOST        that person's changes there, with or without sudo
+ *     PERSON@HOST/USER   only those made as USER through sudo
+ *     user:NAME          all changes by that person, or as that user
+ *     key:NAME           all changes with that API key
+ *     NAME               either of those two, or an address
+ *     expiry
+ *
  * Names may be escaped as by history_author_format, whose output always
  * matches. A NUL and a second pattern may follow, which applies only to changes
- * that were recorded without a name. */
+ * that were recorded on a socket without a name. */
 bool history_author_matches(
     const struct history_change *c, struct tally_bytes pattern);
 

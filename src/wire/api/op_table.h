@@ -416,6 +416,10 @@ OP(fs_xattr_delete,
 #undef SECTION
 #define SECTION "Locks"
 
+#define COMMAND_ARG \
+    ARG(command, BYTES, 0, \
+        "name of the program, to report; its first word is stored, up to 32 bytes")
+
 OP(fs_lock,
     ARG(path, PATH, ARG_TARGET,
         "the file; an API key needs this or at, unless it has been removed")
@@ -426,6 +430,8 @@ OP(fs_lock,
     ARG(start, U64, 0, "first byte of an fcntl lock")
     ARG(end, U64, 0, "last byte; omit both to lock the whole file")
     ARG(pid, U64, 0, "process ID to report", .max = UINT32_MAX)
+    ARG(user, BYTES, 0, "name of its user, to report (default: the caller)")
+    COMMAND_ARG
     ARG(reclaim, U64, 0,
         "an expired session that held this lock; refuse if a conflicting one was granted since", .min = 1)
     ARG(wait, U64, 0, "number of a queued request, unique in the session"),
@@ -471,6 +477,7 @@ OP(lock_acquire,
     ARG(wait, BOOL, 0, "queue the request (status 202) if the lock is held")
     ARG(session, U64, 0, "the session; omit it to open a new one")
     ARG(owner, U64, 0, "the lock owner within the session")
+    COMMAND_ARG
     NEW_SESSION_ARGS,
     .routes = {V1 "lock/acquire"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_PERM,
@@ -533,7 +540,8 @@ OP(lock_list,
     .cli = "lock list",
     .help = "list the tenant's lock holders and waiters",
     .details = "Each lock also has the members ino, holder, space and key. "
-        "The last two are absent if the file has been deleted.",
+        "The last two are absent if the file has been deleted. "
+        "Our clients begin holder with the name of their host and a colon.",
     .result = "{locks: [LOCK], more}")
 
 #include "wire/api/op_table_blob.h"
@@ -811,6 +819,16 @@ OP_NO_ARGS(alias_create,
     .help = "create an alias of the caller's API key",
     .details = "An alias has the rights of its key and is revoked with it. A key can have 16 aliases.",
     .result = "{alias, id}")
+
+OP(credential,
+    ARG(read_only, BOOL, 0, "omit the right to write"),
+    .routes = {V1 "credential"}, .methods = OP_GET, .role = OP_READONLY,
+    .flags = OP_TENANT,
+    .help = "vouch for the user in X-Tally-Caller",
+    .details = "A mount sends this for the user who opens ctl/credential. "
+        "For five minutes, the result can be sent in place of the API key, and has only that user's rights. "
+        "It cannot obtain another credential.",
+    .result = "{credential: string}")
 
 OP_NO_ARGS(alias_list,
     .routes = {V1 "alias/list"}, .methods = OP_GET, .role = OP_READONLY,

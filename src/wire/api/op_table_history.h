@@ -23,7 +23,7 @@ OP(history,
     ARG(until, TEXT, ARG_POINT, "only changes up to and including this point",
         .placeholder = "POINT")
     ARG(author, BYTES, 0,
-        "only changes by [user:|key:]NAME[@NODE][/USER], or expiry",
+        "only changes by PERSON@HOST[/USER], [user:|key:]NAME, or expiry",
         .min = 1, .max = 1024)
     ARG(patch, BOOL, 0, "show each change as a unified diff")
     ARG(hide_private, BOOL, 0, "mark the patches of private entries, and omit their text")
@@ -51,7 +51,7 @@ OP(history,
         "put|append|delete|expire|mkdir|rmdir|rename|attr|edit, author: "
         "string, uid?, key_id?, name?: "
         "bytes, node?: string, claimed_uid?: integer, claimed_user?: "
-        "bytes, space, path, kind, from?: bytes, entries?, cause?: string, patch?: "
+        "bytes, sudo_user?: bytes, space, path, kind, from?: bytes, entries?, cause?: string, patch?: "
         "bytes, private?, inherited?: boolean, revisions?: string, first_revision?, total?: "
         "integer, partial?: boolean, patches_omitted?: boolean, also?: "
         "[string], changes?: [{op: string, space, path, kind, from?: "

@@ -19,16 +19,24 @@ static struct tally_bytes key_trim(struct tally_bytes v)
 	return v;
 }
 
-bool apikey_parse(struct tally_bytes v, uint8_t raw[APIKEY_RAW_LEN])
+struct tally_bytes apikey_strip(struct tally_bytes v)
 {
 	static const char bearer[] = "bearer ";
-	const size_t skip = sizeof(bearer) - 1, begin = sizeof(key_begin) - 1;
-	char text[APIKEY_TEXT_MAX], again[APIKEY_TEXT_MAX];
-	size_t len;
+	const size_t skip = sizeof(bearer) - 1;
 
 	v = key_trim(v);
 	if (v.len > skip && !strncasecmp((const char *)v.p, bearer, skip))
 		v = key_trim(tally_bytes(v.p + skip, v.len - skip));
+	return v;
+}
+
+bool apikey_parse(struct tally_bytes v, uint8_t raw[APIKEY_RAW_LEN])
+{
+	const size_t begin = sizeof(key_begin) - 1;
+	char text[APIKEY_TEXT_MAX], again[APIKEY_TEXT_MAX];
+	size_t len;
+
+	v = apikey_strip(v);
 	if (v.len <= begin || v.len >= sizeof(text) ||
 	    memcmp(v.p, key_begin, begin) != 0)
 		return false;

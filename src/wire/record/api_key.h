@@ -20,6 +20,18 @@
 #define KEY_XATTR_DISABLED "user.disabled" /* empty */
 #define KEY_XATTR_USED "user.used"         /* le64 seconds since 1970 */
 
+/* The beginning of a user's credential; see daemon/api/credential.h. */
+#define CREDENTIAL_PREFIX "tally_user_"
+
+enum {
+	CREDENTIAL_LIFETIME_MS = 300000,
+	/* The bytes that all credentials of one key share: the prefix, the
+	 * key's ID and a separator. */
+	CREDENTIAL_KEY_LEN = sizeof(CREDENTIAL_PREFIX) + 16,
+	/* No API key is that long, so a random one is never mistaken for it. */
+	CREDENTIAL_LEN_MIN = 64,
+};
+
 enum {
 	APIKEY_VERSION = 2,
 	APIKEY_VERSION_RIGHTS = 3, /* only with backs_up or an owner */
@@ -58,8 +70,17 @@ static inline bool apikey_has_rights(const struct apikey_record *k)
 	return k->backs_up || k->owner_uid;
 }
 
-/* Parse a key into its ID and secret, ignoring surrounding white space and a
- * leading "Bearer". Returns false if it is malformed. */
+/* Return text without surrounding white space and a leading "Bearer". */
+struct tally_bytes apikey_strip(struct tally_bytes text);
+/* Report whether stripped text has the form of a user's credential. */
+static inline bool apikey_is_credential(struct tally_bytes text)
+{
+	return text.len >= CREDENTIAL_LEN_MIN &&
+	       tally_bytes_starts(text, tally_bytes_str(CREDENTIAL_PREFIX));
+}
+
+/* Strip a key, and parse it into its ID and secret. Returns false if it is
+ * malformed. */
 bool apikey_parse(struct tally_bytes text, uint8_t raw[APIKEY_RAW_LEN]);
 void apikey_text(const uint8_t raw[APIKEY_RAW_LEN], char out[APIKEY_TEXT_MAX]);
 

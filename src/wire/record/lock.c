@@ -111,6 +111,31 @@ int lock_session_decode(
 	return 0;
 }
 
+void lock_set_label(char out[LOCK_LABEL_MAX + 1], struct tally_bytes text)
+{
+	size_t len = 0;
+
+	for (; len < text.len && len < LOCK_LABEL_MAX && text.p[len] > ' ';
+	     len++)
+		out[len] = (char)text.p[len];
+	out[len] = '\0';
+}
+
+static void lock_put_label(const char *label, struct tally_buf *out)
+{
+	tally_buf_u8(out, (uint8_t)strlen(label));
+	tally_buf_str(out, label);
+}
+
+static void lock_read_label(
+    struct tally_reader *r, char out[LOCK_LABEL_MAX + 1])
+{
+	const struct tally_bytes text = rd_bytes(r, rd_u8(r));
+
+	lock_set_label(out, text);
+	r->bad |= strlen(out) != text.len;
+}
+
 void lock_entries_encode_named(struct tally_bytes name,
     const struct lock_entry *e, uint32_t n, struct tally_buf *out)
 {
@@ -129,6 +154,8 @@ void lock_entries_encode_named(struct tally_bytes name,
 		tally_buf_le32(out, e[i].type);
 		tally_buf_le64(out, e[i].partner);
 		tally_buf_u8(out, e[i].is_confirmed);
+		lock_put_label(e[i].user, out);
+		lock_put_label(e[i].command, out);
 	}
 }
 
@@ -154,6 +181,8 @@ static int lock_entry_decode(
 	type = rd_le32(r);
 	e->partner = rd_le64(r);
 	e->is_confirmed = lock_read_bool(r);
+	lock_read_label(r, e->user);
+	lock_read_label(r, e->command);
 	if (r->bad || e->start > e->end || e->end > LOCK_END)
 		return TALLY_ECORRUPT;
 	if (type != LOCK_SHARED && type != LOCK_EXCLUSIVE)
@@ -177,7 +206,7 @@ int lock_reader_open(struct tally_bytes in, struct lock_reader *out)
 	out->name = rd_bytes(r, rd_le16(r));
 	if (r->bad || out->name.len > TALLY_PATH_MAX)
 		return TALLY_ECORRUPT;
-	if (out->left == 0 || r->left != (uint64_t)out->left * LOCK_ENTRY_LEN)
+	if (out->left == 0 || r->left < (uint64_t)out->left * LOCK_ENTRY_LEN)
 		return TALLY_ECORRUPT;
 	return 0;
 }
@@ -193,7 +222,7 @@ int lock_reader_next(struct lock_reader *r, struct lock_entry *out)
 	if (err)
 		return err;
 	r->is_after_wait = !out->fence;
-	return 0;
+	return !r->left && r->in.left ? TALLY_ECORRUPT : 0;
 }
 
 int lock_entries_decode(struct tally_bytes in, struct lock_entry *out,

@@ -18,13 +18,14 @@
 
 enum {
 	LOCK_VERSION = 1,
-	LOCK_NAME_MAX = 64, /* of a session */
+	LOCK_NAME_MAX = 128, /* of a session */
+	LOCK_LABEL_MAX = 32, /* of a lock's user, and of its command */
 	LOCK_SESSION_KEY_LEN = 8,
 	LOCK_HELD_KEY_LEN = 17,
 	LOCK_KEY_LEN = 9,
 	LOCK_EXPIRED_TAG = 'x', /* first byte of such keys in STORE_USAGE */
 	LOCK_HEAD_LEN = 10,     /* without the name */
-	LOCK_ENTRY_LEN = 65,
+	LOCK_ENTRY_LEN = 67,    /* without its labels */
 };
 
 static const uint64_t LOCK_END = INT64_MAX; /* largest byte offset */
@@ -65,6 +66,9 @@ struct lock_entry {
 	/* In a name's record: a request has returned this grant, so repeating
 	 * the request no longer moves it to another file. */
 	bool is_confirmed;
+	/* Who has requested it, for display; either may be empty. */
+	char user[LOCK_LABEL_MAX + 1];
+	char command[LOCK_LABEL_MAX + 1];
 };
 
 /* A cursor over the record of a file or a name. */
@@ -94,6 +98,10 @@ struct tally_bytes lock_key(
 /* Return the number that stands for a path of keys/ where a file's lock has an
  * inode number. No file has such a number. */
 uint64_t lock_name_id(uint32_t tenant, struct tally_bytes path);
+
+/* Set a label to as much of text as fits, up to any white space or control
+ * character, after which a command's arguments might follow. */
+void lock_set_label(char out[LOCK_LABEL_MAX + 1], struct tally_bytes text);
 
 /* Encoders append to out. Decoders return 0, TALLY_EVERSION or TALLY_ECORRUPT;
  * decoded strings point into in. */

@@ -18,7 +18,7 @@ static const struct {
 enum {
 	CMD_TYPES = sizeof(cmd_types) / sizeof(cmd_types[0]),
 	PAYLOAD_BIT = 40, /* the presence bit of a payload's first field */
-	PAYLOAD_FIELDS_MAX = 12,
+	PAYLOAD_FIELDS_MAX = 14,
 };
 
 _Static_assert(
@@ -116,7 +116,8 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	[CMD_SESSION_CLOSE] = {F(session.id), F(session.uid)},
 	[CMD_SESSION_EXPIRE] = {F(session.id), F(session.renewals)},
 	[CMD_LOCK] = {LOCK, F(lock.is_shared), F(lock.pid), F(lock.reclaim),
-	    F(lock.session.lease_ms), F16(lock.session.holder)},
+	    F(lock.session.lease_ms), F16(lock.session.holder),
+	    F8(lock.user), F8(lock.command)},
 	[CMD_UNLOCK] = {LOCK},
 	[CMD_LOCK_REVOKE] = {F(lock.session.id)},
 	[CMD_LIMITS] = {LIMITS, F(limits.revokes)},

@@ -160,6 +160,7 @@ struct cmd_lock {
 	/* Only for CMD_LOCK. */
 	bool is_shared;
 	uint32_t pid;
+	struct tally_bytes user, command; /* their names, for display */
 	uint64_t reclaim; /* an expired session that held the lock, or 0 */
 };
 

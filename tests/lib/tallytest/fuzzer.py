@@ -57,7 +57,9 @@ class Caller:
     prefix: str = ""
     uid: int = None  # of an ordinary user on the socket
     rights: dict = dataclasses.field(default_factory=dict)  # more arguments of key_create
+    vouched: str = None  # the X-Tally-Caller whose credential it has, in place of host_key
     key: str = None
+    host_key: str = None
     generator: Generator = None
 
     @property
@@ -70,7 +72,8 @@ class Caller:
 
     @property
     def may_open_vault(self):
-        return not self.prefix and not self.uid and not self.has_owner and self.role != "none"
+        is_user = self.uid or self.vouched or self.has_owner
+        return not self.prefix and not is_user and self.role != "none"
 
 
 def all_callers():
@@ -84,6 +87,9 @@ def all_callers():
                Caller("acme-reader", "acme", "readonly", "public"),
                Caller("cron", "default", "readwrite", "private", rights={"backups": True}),
                Caller("squashed", "solo", "readwrite", "public", rights={"owner": "%d:%d" % OWNER}),
+               Caller("guest", "default", "readwrite", "private", rights={"role": "admin"},
+                      vouched="1001:1001:1000"),
+               Caller("acme-guest", "acme", "readwrite", "public", PREFIX, vouched="1000:1000"),
                Caller("anonymous", "default", "none", "public")]
     if os.geteuid() == 0:
         callers.append(Caller("user", "acme", "readwrite", uid=1000))
@@ -148,6 +154,13 @@ def check_backup_rights(caller, request):
         assert arguments.get("X-Tally-Caller", "0:0") == "0:0", "any user of a mount can back up"
 
 
+def check_credential(request):
+    """Check a successful request of a user for whom a host has vouched."""
+    assert request.route.name not in ("credential", "alias_create", "alias_revoke", "key_create"), \
+        "a credential has obtained another, or has changed its key"
+    assert "X-Tally-Caller" not in request.arguments, "a credential has named another user"
+
+
 def busy_threads(node):
     names = []
     for path in Path(f"/proc/{node.pid}/task").glob("*/stat"):
@@ -181,7 +194,7 @@ class Fuzzer:
         for caller in callers:
             caller.generator = Generator(self.random, f"mark-of-{caller.tenant}", self.shared)
             if caller.listener and caller.role != "none":
-                caller.key = self.administer("POST", "admin/api/create", {
+                caller.key = caller.host_key = self.administer("POST", "admin/api/create", {
                     "key_name": caller.name, "tenant": caller.tenant, "role": caller.role,
                     "prefix": caller.prefix, **caller.rights}).json["key"]
 
@@ -240,6 +253,14 @@ class Fuzzer:
                 body = PLANTED if space == "blobs" else {"value": PLANTED}
                 self.administer("POST", f"{route}?key={path}&perm=0664&uid=0&gid=0", body, tenant)
 
+    def renew_credential(self, caller):
+        """One ends after five minutes, or when a request of this round rotates the secret."""
+        def attempt():
+            with Client(self.urls[self.cluster[1], "public"], key=caller.host_key) as client:
+                return client.request("GET", "credential", X_Tally_Caller=caller.vouched).json
+
+        caller.key = wait_for(lambda: attempt().get("credential"), "a credential")
+
     def prepare_round(self):
         bait = {"path": [f"{VAULT}/", f"{VAULT}/a", f"{VAULT}/new"], "ino": [], "hash": []}
         for tenant in TENANTS:
@@ -255,6 +276,8 @@ class Fuzzer:
                     self.administer("POST", f"{route}?key={path}&perm=0666",
                                     {"value": f"mark-of-{tenant}"}, tenant, must_succeed=False)
         for caller in self.callers:
+            if caller.vouched:
+                self.renew_credential(caller)
             if caller.prefix:
                 caller.generator.bait = {**bait, "path": bait["path"] + [VAULT]}
             elif not caller.may_open_vault:  # a user may rename it if the top directory allows
@@ -325,6 +348,8 @@ class Fuzzer:
         if caller.key and not caller.is_cluster_admin:
             check_privileges(request, values)
             check_backup_rights(caller, request)
+        if caller.vouched:
+            check_credential(request)
         if caller.has_owner and request.route.spec["x-role"] == "readwrite":
             for space in "keys", "cache", "blobs", "events":
                 self.check_owners(caller.tenant, space)

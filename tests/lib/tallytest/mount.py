@@ -17,7 +17,7 @@ from . import files
 from .client import RAW
 from .namespace import CLONE_NEWNS, unshare_mounts
 from .node import Cluster
-from .process import SOURCE, Sandbox, run, skip, tail
+from .process import BUILD, SOURCE, Sandbox, run, skip, tail
 from .wait import DEADLINE_S, wait_for
 
 NO_FUSE = os.environ.get("no_fuse")  # the reason; see tests/integ/env.sh.in
@@ -302,6 +302,30 @@ def allow_mounts_by_users(sandbox):
         mknod -m 666 dev/fuse c 10 229
         mount --bind dev/fuse /dev/fuse
         umount dev""", cwd=sandbox.dir)
+
+
+def isolate_host(sandbox):
+    """Give this process its own /etc and /run, and a /dev/fuse that any user can open."""
+    if os.environ["sysconfdir"] != "/etc":
+        skip("needs a build with --sysconfdir=/etc")
+    if not unshare_mounts():
+        skip("needs a mount namespace")
+    sandbox.callback(os.umask, os.umask(0o022))
+    run("sh", "-ec", """mount --make-rprivate /; mount -n -t tmpfs tmpfs /run; cd /run
+        mkdir upper work tally; mknod -m 666 fuse c 10 229; mount -n --bind fuse /dev/fuse
+        mount -n -t overlay -o lowerdir=/etc,upperdir=upper,workdir=work overlay /etc
+        install -d /etc/tally""")
+    sandbox.callback(run, "umount", "-nl", "/etc", "/dev/fuse", "/run")
+
+
+def install_clients(sandbox):
+    """Copy the clients to the sandbox, where any user can run them."""
+    sandbox.dir.chmod(0o755)
+    for name in "tests/bin/tally", "tests/bin/tallyfs", "libtally.so.0.0.0":
+        shutil.copy(BUILD / name, sandbox.dir)
+    shutil.copytree(SOURCE / "src/python/tallyfs", sandbox.dir / "python/tallyfs")
+    shutil.copy(SOURCE / "tests/fs/conf_client.py", sandbox.dir / "python")
+    run(sys.executable, "-m", "compileall", sandbox.dir / "python")
 
 
 def start_confined(sandbox, node, name):

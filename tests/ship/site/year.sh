@@ -231,7 +231,7 @@ mistakes() {
 	before=$(date -u +%FT%T.%NZ)
 	run ops2 'cd /srv/tally; flock keys/team/git.lock rm -r blobs/team/repo.git'
 	eventually grep 'repo.git.*No such file' "$(job_log ops1 git.err)"
-	on ops1 tally revert /blobs/team --since "$before" --author ops2/root --yes
+	on ops1 tally revert /blobs/team --since "$before" --author root@ops2 --yes
 }
 
 # No mount, job or service is restarted.

@@ -87,6 +87,7 @@ static const struct row mount_indirect[] = {
 static const struct row cli_exceptions[] = {
     {"fs_lock|fs_unlock|fs_lock_test",
         "byte-range locks belong to an open file; `tally lock` locks it whole"},
+    {"credential", "only a mount knows its users; clients read ctl/credential"},
     {"watch_progress", "only a cache needs to know that nothing has changed"},
     {"ui", "these files are for browsers"},
     {0},
@@ -96,6 +97,7 @@ static const struct row mount_exceptions[] = {
     {"apply", "no system call replaces a tree atomically; use `tally apply`"},
     {"alias_create|alias_list|alias_revoke",
         "they act on the mount's own API key, which its users must not control"},
+    {"credential", "ctl/credential is not listed, and takes no command"},
     {"archive_ranges|backup_survey",
         "they list whole locations, which `ls -l` must not trigger"},
     {"dump_missing|rollout|rollout_report|rollout_control",

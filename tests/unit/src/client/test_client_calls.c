@@ -102,8 +102,8 @@ START_TEST(request_has_the_given_headers)
 	user = getpwuid(geteuid());
 	(void)snprintf(head, sizeof(head),
 	    "POST /w?a=1 HTTP/1.1\r\nHost: tally\r\n"
-	    "X-Tally-Tenant: shop\r\nAuthorization: Bearer tally_abc\r\n"
-	    "Content-Type: text/plain\r\nIf-Match: \"4\"\r\n"
+	    "X-Tally-Tenant: shop\r\nContent-Type: text/plain\r\n"
+	    "If-Match: \"4\"\r\nAuthorization: Bearer tally_abc\r\n"
 	    "X-Tally-User: %u:%s\r\nContent-Length: 2\r\n\r\n",
 	    (unsigned)geteuid(), user ? user->pw_name : "");
 	ck_assert_str_eq(fake_request(f, 0), head);
@@ -119,9 +119,9 @@ START_TEST(request_has_the_given_headers)
 	ck_assert_str_eq(fake_request(f, 1),
 	    "GET /r?a=1&consistency=local&min_revision=41 HTTP/1.1\r\n"
 	    "Host: tally\r\nX-Tally-Tenant: shop\r\n"
-	    "Authorization: Bearer tally_abc\r\n"
 	    "Accept: application/octet-stream\r\nIf-None-Match: \"5\"\r\n"
-	    "Range: bytes=0-1\r\n" FAKE_ID "\r\n");
+	    "Range: bytes=0-1\r\nAuthorization: Bearer tally_abc\r\n" FAKE_ID
+	    "\r\n");
 	tally_observe_revision(client, 40);
 	tally_observe_revision(client, 50);
 	ck_assert_int_eq(fix_read(0), 0);

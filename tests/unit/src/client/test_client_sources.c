@@ -484,7 +484,7 @@ START_TEST(lists_are_read_as_they_are_documented)
 	} rows[] = {
 	    {"/a/b", 1, "/a/b", NULL, NULL},
 	    {"unix:/a", 1, "/a", NULL, NULL},
-	    {"x,y:1", 2, "y:1", NULL, NULL},
+	    {"x,./y:1", 2, "./y:1", NULL, NULL},
 	    {"http://h", 1, NULL, "h", "8080"},
 	    {"http://h:1/", 1, NULL, "h", "1"},
 	    {"http://[::1]:65535", 1, NULL, "::1", "65535"},

@@ -33,13 +33,29 @@ static void check_text(struct history_change c, const char *want)
 	tally_buf_fini(&b);
 }
 
+/* node is as history_claim_encode leaves it. */
+#define CLAIMING(change, node)                                                 \
+	claiming(change, tally_bytes(node, sizeof(node) - 1))
+
+static struct history_change claiming(
+    struct history_change c, struct tally_bytes node)
+{
+	c.author.node = node;
+	return c;
+}
+
 START_TEST(the_text_is_one_word_that_matches)
 {
 	check_text(by(0, "root", false), "root@n1");
 	check_text(by(1001, "", false), "1001@n1");
 	check_text(by(1001, "a@corp", false), "a@corp@n1");
-	check_text(by(0, "ci job\n%", true), "key:ci%20job%0A%25@n1");
-	check_text(by(0, "", true), "key:0102030405060708@n1");
+	check_text(CLAIMING(by(65534, "192.0.2.7", false), "\0"), "192.0.2.7");
+	check_text(by(0, "ci job\n%", true), "key:ci%20job%0A%25");
+	check_text(by(0, "", true), "key:0102030405060708");
+	check_text(
+	    CLAIMING(by(0, "a/b@c", true), "n1\0\7\0\0\0d@e"), "d@e@a%2Fb%40c");
+	check_text(
+	    CLAIMING(by(0, "", true), "n1\0\7\0\0\0"), "7@0102030405060708");
 }
 END_TEST
 
@@ -59,29 +75,50 @@ START_TEST(a_key_is_not_the_user_who_presents_it)
 {
 	const struct history_change c = by(0, "ci job", true);
 
-	ck_assert(matches(c, "ci job") && matches(c, "key:ci job@n1"));
+	ck_assert(matches(c, "ci job") && matches(c, "key:ci job"));
 	ck_assert(matches(c, "0102030405060708"));
 	ck_assert(!matches(c, "user:ci job") && !matches(c, "0"));
 }
 END_TEST
 
-START_TEST(a_claimed_user_does_not_replace_the_key)
+START_TEST(a_claimed_user_is_a_person_on_the_keys_host)
 {
-	struct history_change c = by(0, "ops", true), unnamed = c, other = c;
+	const struct history_change key = by(0, "ops", true);
+	const struct history_change c = CLAIMING(key, "n1\0\7\0\0\0a@b");
+	const struct history_change other = CLAIMING(key, "n1\0\7\0\0\0bob");
+	const struct history_change unnamed = CLAIMING(key, "n2\0\7\0\0\0");
 
-	c.author.node = tally_bytes("n1\0\7\0\0\0a@b", 10);
-	other.author.node = tally_bytes("n1\0\7\0\0\0bob", 10);
-	unnamed.author.node = tally_bytes(c.author.node.p, 7);
-	check_text(c, "key:ops@n1/a@b");
-	check_text(unnamed, "key:ops@n1/7");
-	ck_assert(matches(c, "ops") && matches(c, "key:ops@n1"));
-	ck_assert(matches(c, "ops/a@b") && matches(c, "key:ops/7"));
-	ck_assert(matches(c, "a@b") && matches(c, "a@b@n1") && matches(c, "7"));
-	ck_assert(!matches(c, "key:a@b") && !matches(c, "user:a@b"));
-	ck_assert(!matches(c, "ops/bob") && !matches(c, "ci/a@b"));
-	ck_assert(!matches(by(0, "ops", true), "ops/0"));
+	check_text(c, "a@b@ops");
+	check_text(CLAIMING(key, "n2\0\7\0\0\0a@b"), "a@b@ops");
+	check_text(unnamed, "7@ops");
+	ck_assert(matches(c, "ops") && matches(c, "key:ops"));
+	ck_assert(matches(c, "7@ops") && matches(c, "7@0102030405060708"));
+	ck_assert(
+	    matches(c, "a@b") && matches(c, "user:a@b") && matches(c, "7"));
+	ck_assert(!matches(c, "key:a@b") && !matches(c, "user:ops"));
+	ck_assert(!matches(c, "bob@ops") && !matches(c, "a@b@ci"));
+	ck_assert(!matches(c, "a@b@n1") && !matches(key, "0@ops"));
 	ck_assert(history_claims_agree(&c.author, &unnamed.author));
 	ck_assert(!history_claims_agree(&c.author, &other.author));
+}
+END_TEST
+
+START_TEST(sudo_adds_the_person_and_hides_no_user)
+{
+	const struct history_change key = by(0, "ops", true);
+	const struct history_change root = CLAIMING(key, "n1\0\0\0\0\0root");
+	const struct history_change c = CLAIMING(key, "n1\0\0\0\0\0root\0ann");
+	const struct history_change local =
+	    CLAIMING(by(7, "app", false), "n1\0\7\0\0\0\0ann");
+
+	check_text(c, "ann@ops/root");
+	check_text(local, "ann@n1/app");
+	ck_assert(
+	    matches(c, "ann") && matches(c, "ann@ops") && matches(c, "ops"));
+	ck_assert(matches(c, "root") && matches(local, "user:7"));
+	ck_assert(!matches(c, "root@ops") && !matches(c, "ann@ops/app"));
+	ck_assert(!matches(root, "ann@ops/root") && !matches(local, "ann@ops"));
+	ck_assert(!history_claims_agree(&c.author, &root.author));
 }
 END_TEST
 
@@ -102,7 +139,8 @@ int main(void)
 	const TTest *tests[] = {the_text_is_one_word_that_matches,
 	    a_user_matches_by_name_number_and_node,
 	    a_key_is_not_the_user_who_presents_it,
-	    a_claimed_user_does_not_replace_the_key, expiry_is_not_a_user};
+	    a_claimed_user_is_a_person_on_the_keys_host,
+	    sudo_adds_the_person_and_hides_no_user, expiry_is_not_a_user};
 
 	return RUN_TESTS("history_author", tests);
 }

@@ -96,12 +96,14 @@ START_TEST(locks_are_as_documented)
 		.start = 4,
 		.end = 5,
 		.wait = 0x4142434445464748,
+		.user = "ann",
+		.command = "flock",
 		.type = LOCK_EXCLUSIVE}};
 	struct lock_entry d[2];
 	uint32_t n = 0;
 
 	lock_entries_encode(e, 2, &b);
-	ck_assert_uint_eq(b.len, LOCK_HEAD_LEN + 2 * LOCK_ENTRY_LEN);
+	ck_assert_uint_eq(b.len, LOCK_HEAD_LEN + 2 * LOCK_ENTRY_LEN + 3 + 5);
 	run_golden("locks-1.bin", b.p, b.len);
 	ck_assert_int_eq(lock_entries_decode(tally_buf_bytes(&b), d, 2, &n), 0);
 	ck_assert_uint_eq(n, 2);
@@ -114,6 +116,9 @@ START_TEST(locks_are_as_documented)
 	    lock_entries_decode(tally_buf_bytes(&b), d, 1, &n), TALLY_ECORRUPT);
 	ck_assert_int_eq(entries_with(0, LOCK_VERSION + 1), TALLY_EVERSION);
 	ck_assert_int_eq(entries_with(1, 1), TALLY_EVERSION);
+	/* A label with a space, and one that is shorter than the record. */
+	ck_assert_int_eq(entries_with(b.len - 1, ' '), TALLY_ECORRUPT);
+	ck_assert_int_eq(entries_with(b.len - 6, 4), TALLY_ECORRUPT);
 	/* A bad type, an inverted range, and a grant after a wait. */
 	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + 52, 3), TALLY_ECORRUPT);
 	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + LOCK_ENTRY_LEN + 16, 6),

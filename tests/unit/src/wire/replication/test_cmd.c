@@ -78,8 +78,7 @@ static void fill_entry_payload(struct cmd *c)
 		c->to = to;
 		break;
 	case CMD_SETATTR:
-		c->setattr =
-		    (struct cmd_setattr){CMD_M_ALL, 51, -52, 53, false};
+		c->setattr = (struct cmd_setattr){CMD_M_ALL, 51, -52, 53, true};
 		break;
 	case CMD_SETXATTR:
 		c->xattr = (struct cmd_xattr){
@@ -178,6 +177,8 @@ static void fill_other_payload(struct cmd *c)
 		c->lock.is_shared = true;
 		c->lock.pid = 57;
 		c->lock.reclaim = 58;
+		c->lock.user = S("user");
+		c->lock.command = S("command");
 		c->lock.session.lease_ms = 59;
 		c->lock.session.holder = S("holder");
 		break;
@@ -240,7 +241,7 @@ static struct cmd full(enum cmd_type type)
 	    basic(type, cmd_has(type, CMD_T_PATH | CMD_T_SCOPE) ? "a/key" : "");
 
 	c.idem = S("idempotent");
-	c.caller = (struct cmd_caller){CMD_CALLER_ALL, 1, 2,
+	c.caller = (struct cmd_caller){CMD_CALLER_ALL, 1, 2, 0775,
 	    tally_bytes("\1\0\0", 4), S("a/"), S("key id"), S("alias id"), 3,
 	    S("confined"), 4, S("name"), S("node")};
 	c.fence = (struct cmd_fence){5, 6, 7, 8, 9};

@@ -1,0 +1,531 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The ordinary users of an operations host: credentials from its mount, authors, and the holders
+of locks. The host is set up as by tallyfs-setup, with a key that only root can read."""
+import base64
+import itertools
+import json
+import mmap
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+
+from tallytest import BUILD, DEADLINE_S, SOURCE, Client, Node, files, require, run, wait_for
+from tallytest.mount import Mount, install_clients, isolate_host, tls_cluster
+
+pytestmark = pytest.mark.root
+ANN, BOB, OUTSIDER, TEAM = "daemon", "games", "nobody", 2000
+KEY = Path("/etc/tally/key")
+IS_SANITIZED = os.environ.get("enable_sanitizers", "no") != "no"
+LIBRARIES = ["python"] if IS_SANITIZED else ["python", "libtally"]  # or Python cannot load it
+CLIENTS = ["cli", *LIBRARIES]
+LIFETIME_S = 300
+numbers = itertools.count(1)
+
+
+class Host:
+    """Root's mount of the nodes, and the settings that lead users to it."""
+
+    def __init__(self, sandbox, programs, nodes):
+        self.sandbox, self.programs, self.node = sandbox, programs, nodes[0]
+        self.urls = [node.url() for node in nodes]
+        self.key_file = KEY.with_name(f"key{next(numbers)}") if KEY.exists() else KEY
+        self.replace_key()
+        conf = f"TALLY_URL={','.join(self.urls)}\nTALLY_KEY={self.key_file}\n"
+        conf += f"TALLY_CA={self.node.ca}\n" * bool(self.node.ca)
+        self.conf_dir = "/nonexistent"
+        if self.key_file == KEY:
+            KEY.with_name("client.conf").write_text(conf)
+        else:
+            self.conf_dir = sandbox.write("conf/tally/client.conf", conf, 0o644).parent.parent
+        self.mount = self.start_mount("mnt")
+        run("install", "-d", "-m", "2775", "-g", TEAM, "keys/team", "blobs/team", "cache/team",
+            cwd=self.mount)
+
+    def replace_key(self):
+        created = self.node.api.post("admin/api/create", {"key_name": "ops"})
+        self.sandbox.write("key", created["key"])
+        run("install", "-m", "600", self.sandbox.dir / "key", self.key_file)
+        self.key_id = created["id"]
+
+    def start_mount(self, name, *options):
+        ca = [f"ca={self.node.ca}"] * bool(self.node.ca)
+        return Mount(self.sandbox, self.node, name, "allow_other", f"keyfile={self.key_file}", *ca,
+                     *options, source=",".join(self.urls)).start()
+
+    def as_user(self, user, *command, **env):
+        groups = "--clear-groups" if user == OUTSIDER else f"--groups={TEAM}"
+        group = run("id", "-g", user).out.strip()
+        env = {"PATH": f"{self.programs}:/usr/bin:/bin", "XDG_CONFIG_HOME": self.conf_dir,
+               "PYTHONPATH": self.programs / "python", **env}
+        return ["setpriv", "--reuid", user, "--regid", group, groups, "env", "-u", "TALLY_CA",
+                *(f"{name}={value}" for name, value in env.items()), *command]
+
+    def shell(self, user, script, status=0, **env):
+        return run(*self.as_user(user, "sh", "-ec", f"umask 002; {script}", **env),
+                   cwd=self.mount, status=status, timeout=DEADLINE_S)
+
+    def command(self, client, timeout_s=DEADLINE_S):
+        """Return a command that does what conf_client.py does with its input."""
+        if client in LIBRARIES:
+            return [sys.executable, "-S", self.programs / "python/conf_client.py",
+                    client if client == "python" else self.programs / "libtally.so.0.0.0",
+                    f"timeout_ms={timeout_s * 1000}"]
+        put, get = {"cli": (f'tally --timeout {timeout_s} set "$key" "$new"',
+                            f'tally --timeout {timeout_s} get "$key"'),
+                    "mount": ('printf %s "$new" >"keys/$key"', 'cat "keys/$key"')}[client]
+        return ["sh", "-ec", f'cd "{self.mount}"; while IFS== read -r key new; do '
+                f'[ -z "$new" ] || {put}; value=$({get}); echo "$value"; done']
+
+    def use(self, user, client, *lines, status=0, wrapper=(), **env):
+        return run(*wrapper, *self.as_user(user, *self.command(client), **env), cwd="/",
+                   input="".join(f"{line}\n" for line in lines), status=status)
+
+    def spawn(self, user, *command, **env):
+        process = self.sandbox.spawn(*self.as_user(user, *command, **env), cwd="/", text=True,
+                                     stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1)
+        self.sandbox.callback(process.stdout.close)
+        self.sandbox.callback(files.outcome, process.stdin.close)
+        return process
+
+    def authors(self, *arguments):
+        return [row.split()[3] for row in self.node.tally("history", *arguments).out.splitlines()]
+
+    def credential(self, user):
+        return self.shell(user, "cat <>ctl/credential").out.strip()
+
+    def client(self, key, listener="public", node=None, **headers):
+        return self.sandbox.enter_context(
+            Client((node or self.node).url(listener), key=key, ca=self.node.ca, **headers))
+
+
+def converse(process, line):
+    process.stdin.write(f"{line}\n")
+    return process.stdout.readline().strip()
+
+
+@pytest.fixture(scope="module")
+def programs(module_sandbox):
+    isolate_host(module_sandbox)
+    install_clients(module_sandbox)
+    return module_sandbox.dir
+
+
+@pytest.fixture(scope="module")
+def cluster(module_sandbox, programs):
+    started = tls_cluster(module_sandbox).keep_leader().start()
+    os.chmod(started.ca, 0o644)
+    return started
+
+
+@pytest.fixture(scope="module")
+def host(module_sandbox, programs, cluster):
+    return Host(module_sandbox, programs, cluster.nodes)
+
+
+@pytest.fixture
+def small_host(sandbox, programs, host):
+    """Another host, of a node that a test may stop. It has a private listener too."""
+    def start(**env):
+        node = Node(sandbox, env=env, config={
+            "listen": {"public": f"127.0.0.1:{sandbox.free_port()}", "private": "127.0.0.1:0"},
+            "backup": {"group": "games"}}).start()
+        return Host(sandbox, programs, [node])
+
+    return start
+
+
+def fast_clock(sandbox):
+    """Return the offsets and the environment of tests/fault/fast_clock.c."""
+    path = sandbox.write(f"clock{next(numbers)}", bytes(16), 0o666)
+    run("cp", "-n", BUILD / "tests/fault/fast_clock.so", sandbox.dir)
+    with open(path, "r+b") as file:
+        offsets = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
+    return offsets, {"LD_PRELOAD": sandbox.dir / "fast_clock.so", "FAST_CLOCK_FILE": path,
+                     "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+
+
+# --- What a user can do
+
+@pytest.mark.parametrize("client", ["mount", *CLIENTS])
+def test_each_client_has_the_rights_of_its_user(host, client):
+    name = f"team/rights-{client}"
+    host.shell(BOB, f"(umask 077; printf secret >keys/{name}.private); printf old >keys/{name}")
+    assert host.use(ANN, client, f"{name}=new", f"{name}.own=1").out == "new\n1\n"
+    assert host.node.api.get(f"fs/stat?path={name}.own")["uid"] == 1
+    assert host.use(BOB, client, f"{name}.private").out == "secret\n"
+    for user, line in [(ANN, f"{name}.private"), (ANN, f"top-{client}=1"), (OUTSIDER, f"{name}=1")]:
+        assert "denied" in host.use(user, client, line, status=(1, 2, 3, 4, 5)).err
+
+
+def test_commands_work_without_sudo(host):
+    host.shell(ANN, """
+        tally status; tally health; tally limits; tally lock list
+        head -c 5000000 /dev/urandom >blobs/team/big; tally get /blobs/team/big | cmp - blobs/team/big
+        tally set /blobs/team/copy - <blobs/team/big; tally set /cache/team/c 1
+        tally lock team/job -- sh -ec 'echo 1 >keys/team/n; tally bump team/n; tally ls team'
+        tally diff 1 team | grep -q team/n; tally dump team/ | grep -q team/n""")
+
+
+def test_two_users_follow_the_guides_in_one_directory(host, sandbox):
+    require("curl", "jq", "sqlite3")
+    transcript = SOURCE / "tests/guides/transcript.py"
+    script = run(sys.executable, transcript, SOURCE / "doc/SCRIPTING.md", "A nightly backup").out
+    script += run("sh", SOURCE / "tests/guides/team_tour", host.mount).out
+    sandbox.dir.chmod(0o1777)
+    for user in ANN, BOB:
+        host.shell(BOB, "umask 022; find keys/team blobs/team -mindepth 1 -delete")
+        host.shell(user, f"set -x; {script}\nrm \"$TMPDIR/out\"", TMPDIR=sandbox.dir)
+
+
+def test_a_user_undoes_her_mistake_while_another_writes(host, space):
+    host.shell(ANN, f"cd {space}/team; mkdir undo; for n in $(seq 12); do echo good >undo/$n; done")
+    before = host.node.api.get("/status")["revision"]
+    writer = host.spawn(BOB, *host.command("mount"))
+    for n, url in zip(range(1, 13), itertools.cycle(host.urls)):
+        spoil = [f"echo bad >{space}/team/undo/{n}", f"tally -u {url} set /{space}/team/undo/{n} bad",
+                 f"python3 -c 'import tallyfs; tallyfs.Client(\"{url}\").delete(\"/{space}/team/undo/{n}\")'",
+                 f"rm {space}/team/undo/{n}"][n % 4]
+        host.shell(ANN, spoil)
+        assert converse(writer, f"team/beat={n}") == str(n)
+    assert set(host.authors("--after", before)) == {f"{ANN}@ops", f"{BOB}@ops"}
+    host.shell(ANN, f"tally revert --since {before} --author {ANN}@ops --yes; sync .")
+    assert host.shell(BOB, f"cat {space}/team/undo/* keys/team/beat").out == "good\n" * 12 + "12"
+
+
+# --- Authors
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_sudo_records_the_person(host, client):
+    name = f"team/sudo-{client}"
+    as_root = [(ANN, 1, f"{ANN}@ops/root"), (BOB, 5, f"{BOB}@ops/root"), ("root", 0, "root@ops"),
+               ("a/b", 9, "root@ops")]
+    for n, (person, uid, _) in enumerate(as_root):
+        host.use("root", client, f"{name}/{n}=1", SUDO_USER=person, SUDO_UID=uid)
+    assert host.authors("--all", name)[-4:] == [author for _, _, author in as_root]
+    for n, author in enumerate([f"{ANN}@ops/root", f"{BOB}@ops"]):
+        host.node.tally("revert", name, "--author", author, "--since", "1h-ago", "--yes")
+        assert len(host.node.tally("ls", name).out.split()) == 3 - n
+    # It grants nothing.
+    host.use(OUTSIDER, client, f"{name}/0=1", SUDO_USER=ANN, SUDO_UID=1, status=(1, 2, 3, 4, 5))
+    host.use(ANN, client, f"{name}.own=1", SUDO_USER=ANN, SUDO_UID=1)
+    assert host.authors(f"{name}.own") == [f"{ANN}@ops"]
+
+
+def test_every_printed_author_selects_its_changes(host, cluster, sandbox):
+    keys = [host.node.api.post("admin/api/create", {"key_name": name})["key"]
+            for name in ["a@b/c d%", "expiry", "key:x", "twin", "twin", "n1"]]
+    users = [None, "7", "7:a@b", "8:expiry", "9:é %41"]
+    for n, (node, key, user, person) in enumerate(
+            itertools.product(cluster, keys, users, [None, "p@q"])):
+        with Client(node.url(), key=key, ca=cluster.ca, X_Tally_Sudo_User=person,
+                    X_Tally_User=user and user.encode().decode("latin-1")) as client:
+            client.post("set", {"key": f"authors/{n}", "value": "1"})
+    for n, node in enumerate(cluster):
+        node.api.post("set", {"key": f"authors/local{n}", "value": "1"}, X_Tally_Sudo_User="p@q")
+
+    def rows(**arguments):
+        query = "".join(f"&{name}={quote(value)}" for name, value in arguments.items())
+        changes = host.node.api.get(f"history?key=authors&all=true&limit=1000{query}")["versions"]
+        return {(change["author"], change["path"]) for change in changes}
+
+    every = rows()
+    authors = {author for author, _ in every}
+    assert len([author for author in authors if "twin" in author]) == 2 * len(users) - 1  # no claim
+    for author in authors:
+        assert {row for row in every if row[0] == author} <= rows(author=author), author
+
+
+# --- What a credential cannot do
+
+def vouch(host, key, caller="1:1:2000", target="credential"):
+    return host.client(key).get(target, X_Tally_Caller=caller)["credential"]
+
+
+@pytest.mark.parametrize("header", [
+    {"X_Tally_Caller": "0:0"}, {"X_Tally_Modes": "checked"}, {"X_Tally_Key_Holder": "1"},
+    {"X_Tally_Owner": "0:0"}, {"X_Tally_User": "0:root"}, {"X_Tally_Reader": "0"}], ids=str)
+def test_credential_cannot_name_a_user(host, header):
+    client = host.client(host.credential(ANN))
+    client.get("limits")
+    client.get("limits", fails="EPERM", **header)
+
+
+def test_credential_cannot_exceed_its_user_on_any_listener(small_host):
+    host = small_host()
+    host.node.tally("tenant", "create", "other")
+    host.node.api.post("set?key=private&perm=0600", {"value": "1"})
+    credential = vouch(host, host.node.create_key("--role", "admin"))
+    on_socket = host.sandbox.enter_context(host.node.client(key=credential))
+    for client in host.client(credential), host.client(credential, "private"), on_socket:
+        client.get("get?key=private", fails="EACCES")
+        client.post("set?key=team/a&uid=0", {"value": "1"}, fails="EPERM")
+        client.post("set?key=team/a&gid=0", {"value": "1"}, fails="EPERM")
+        client.post(f"set?key=team/a&gid={TEAM}", {"value": "1"})
+        client.get("limits", X_Tally_Tenant="other", fails="EPERM")
+        # Nor can it obtain another.
+        client.get("credential", fails="EPERM")
+        client.post("alias/set", fails="EPERM")
+        client.post("admin/api/create", {"key_name": "mine"}, fails="EPERM")
+    admin = host.client(host.node.create_key("--role", "admin"), "private")
+    admin.get("credential", X_Tally_Caller="1:1", X_Tally_Tenant="other", fails="EPERM")
+    admin.get("credential", X_Tally_Caller="0:0", fails="EPERM")
+    host.node.api.get("credential", X_Tally_Caller="1:1", fails="EPERM")
+
+
+@pytest.mark.parametrize("options, caller, refused", [
+    (["--role", "readonly"], "1:1:2000", "POST set?key=team/new"),
+    (["--prefix", "team/in/"], "1:1:2000", "POST set?key=team/new"),
+    (["--prefix", "team/"], "1:1:2000", "GET /stats"),
+    (["--owner", "1:1"], "1:1:2000", "POST set?key=team/new"),
+    (["--owner", f"1:{TEAM}"], "5:5:2000", "POST set?key=team/new"),
+    (["--owner", f"1:{TEAM}"], "5:5:2000", "GET fs/list?path=team")], ids=str)
+def test_credential_cannot_exceed_its_key(host, options, caller, refused):
+    method, target = refused.split()
+    body = {"value": "1"} if method == "POST" else None
+    host.client(vouch(host, host.node.create_key(), caller)).call(method, target, body)
+    host.node.api.request("DELETE", "delete?key=team/new")
+    client = host.client(vouch(host, host.node.create_key(*options), caller))
+    client.expect(403, method, target, body)
+
+
+def test_credential_cannot_use_backups_unless_the_mount_would(small_host):
+    host = small_host()
+    key, group = host.node.create_key("--backups"), run("id", "-g", BOB).out.strip()
+    host.client(vouch(host, key)).get("backups", fails="EPERM")
+    host.client(vouch(host, key, f"5:{group}", "credential?read_only=true")).get(
+        "backups", fails="EPERM")
+    member = host.client(vouch(host, key, f"5:{group}"))
+    member.get("backups")
+    backup = host.node.tally("backup", "create").out.strip()
+    member.expect(403, "GET", f"backups/{backup}/data", has="requires the role")
+
+
+def test_credential_cannot_be_altered(host):
+    head, _, text = host.credential(ANN).partition(f"{host.key_id}_")
+    raw = base64.urlsafe_b64decode(text + "==")
+    other = host.node.api.post("admin/api/create", {"key_name": "other"})["id"]
+    forgeries = [(other, raw), (host.key_id, raw + b",0")]
+    for at in range(len(raw)):
+        forgeries += [(host.key_id, raw[:at]),
+                      (host.key_id, raw[:at] + bytes([raw[at] ^ 1]) + raw[at + 1:])]
+    client = host.client(None)
+    for key_id, data in forgeries:
+        forged = f"{head}{key_id}_{base64.urlsafe_b64encode(data).decode().rstrip('=')}"
+        assert client.request("GET", "limits", Authorization=forged).status in (401, 503)
+
+
+def test_credential_cannot_use_what_belongs_to_others(host):
+    ann, bob = (host.client(host.credential(user)) for user in (ANN, BOB))
+    mount = host.client(KEY.read_text())
+    for owner in bob, mount:
+        session = owner.post("lock/open")["session"]
+        for verb in "renew", "release":
+            ann.post(f"lock/{verb}?session={session}", fails="EPERM")
+        owner.post(f"lock/release?session={session}")
+    for n, client in enumerate([ann, bob, mount], 1):
+        result = client.post("bump?key=team/once&perm=0666", {"value": 1}, Idempotency_Key="same")
+        assert int(result["data"]) == n
+    key = host.node.create_key("--prefix", "team/")
+    ann, bob = (host.client(vouch(host, key, f"{uid}:{TEAM}")) for uid in (1, 5))
+    chunk = ann.post("blob/chunk", {"value": "private"})["hash"]
+    ann.expect(200, "GET", f"blob/chunk?hash={chunk}")
+    assert bob.request("GET", f"blob/chunk?hash={chunk}").status in (403, 404)
+
+
+@pytest.mark.parametrize("verb", ["revoke", "disable"])
+def test_credential_ends_with_its_key(host, cluster, verb):
+    created = host.node.api.post("admin/api/create", {"key_name": "brief"})
+    clients = [host.client(vouch(host, created["key"]), node=node) for node in cluster]
+    clients[0].send("GET", "watch?prefix=team/")
+    stream = clients[0].connection.getresponse()
+    for client in clients[1:]:
+        client.get("limits")
+    host.node.tally("key", verb, created["id"])
+    assert b'"ended"' in stream.read()
+    for client in clients[1:]:
+        client.get("limits", fails="EAUTH")
+
+
+def test_credential_is_neither_stored_nor_copied(host, cluster):
+    before = cluster.leader().api.get("/status")["revision"]
+    credential = host.credential(ANN)
+    client = host.client(credential)
+    client.get("limits")
+    client.get("get?key=absent", X_Tally_Caller="0:0", fails="EPERM")
+    assert cluster.leader().api.get("/status")["revision"] == before
+    run("grep", "-rqF", credential[-40:], *(node.dir for node in cluster),
+        host.sandbox.dir / "mnt.fs", status=1)
+    copy = host.shell(ANN, "tar -c --ignore-failed-read --exclude=./events .", status=(0, 1)).stdout
+    assert b"ctl/cas" in copy and b"tally_user_" not in copy
+
+
+def test_users_do_not_share_a_page_cache(host):
+    script = ("import os, sys; fd = os.open('ctl/credential', os.O_RDWR); assert not os.fstat(fd).st_size;"
+              "print(os.read(fd, 4096).decode().strip(), flush=True); sys.stdin.read()")
+    readers = [host.spawn(user, "env", "-C", host.mount, "python3", "-c", script) for user in (ANN, BOB)]
+    for reader, uid in zip(readers, (1, 5)):
+        host.client(reader.stdout.readline().strip()).post(f"set?key=team/by{uid}", {"value": "1"})
+        assert host.node.api.get(f"fs/stat?path=team/by{uid}")["uid"] == uid
+        reader.stdin.close()
+        assert reader.wait() == 0
+
+
+def in_namespace(script):
+    return ["unshare", "-m", "sh", "-ec", f'{script}; exec "$@"', "sh"]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_read_only_view_gives_a_read_only_credential(host, client):
+    host.shell(ANN, "printf 1 >keys/team/viewed")
+    wrapper = in_namespace(f"mount -o remount,bind,ro {host.mount}")
+    result = host.use(ANN, client, "team/viewed", "team/viewed=2", wrapper=wrapper, status=None)
+    assert result.status and result.out == "1\n" and "read-only" in result.err, result
+
+
+# --- Which mount a client trusts
+
+def other_mounts(host, other, sandbox):
+    """Start mounts that could vouch for a user, and that are not the host's."""
+    planted = f"{host.mount}/keys/planted"
+    run("install", "-D", "-m", "666", sandbox.write("bob", host.credential(BOB)),
+        f"{planted}/ctl/credential")
+    own_key = sandbox.write("own.key", host.node.create_key(), 0o644)
+    source, ca = ",".join(host.urls), f"ca={host.node.ca}"
+    mounts = [Mount(sandbox, host.node, name, "allow_other", ca, *options, source=source).start()
+              for name, *options in [("subdir", f"keyfile={KEY}", "subdir=keys/planted"),
+                                     ("other-key", f"keyfile={own_key}")]]
+    mounts.append(Mount(sandbox, other.node, "other-cluster", "allow_other", f"keyfile={KEY}",
+                        source=other.urls[0]).start())
+    # A user's own mount, which claims the host's key file by means of a capability.
+    shutil.copy(host.programs / "tallyfs", sandbox.dir)
+    mounts.append(Mount(sandbox, host.node, "users", ca, f"keyfile={KEY}", source=source, wrapper=[
+        *map(str, host.as_user(ANN))][:6] + ["--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"]))
+    os.chown(mounts[-1], 1, 1)
+    mounts[-1].start()
+    return f"mkdir -p {sandbox.dir}/bound; mount --bind {planted} {sandbox.dir}/bound"
+
+
+def test_only_roots_mount_of_the_configured_cluster_vouches(host, small_host, sandbox):
+    bind = other_mounts(host, small_host(), sandbox)
+    for client in CLIENTS:
+        result = host.use(ANN, client, "team/trusted=1", status=(1, 2, 3, 4, 5),
+                          wrapper=in_namespace(f"{bind}; umount -l {host.mount}"))
+        assert "no access to a mount of root" in result.err, result
+        host.use(ANN, client, "team/trusted=1", wrapper=in_namespace(bind))
+    assert set(host.authors("team/trusted")) == {f"{ANN}@ops"}
+
+
+# --- Renewal
+
+def test_watch_and_locked_job_outlive_their_credentials(small_host, sandbox):
+    offsets, clock = fast_clock(sandbox)
+    host = small_host(**clock)
+    expired = host.client(host.credential(ANN))
+    job = host.spawn(ANN, "tally", "lock", "--lease", "30", "team/job", "--", *host.command("cli"))
+    after = host.node.api.get("/status")["revision"]
+    watchers = [host.spawn(ANN, "tally", "watch", "--from", after, "team/n"),
+                host.spawn(ANN, "python3", "-uc", "import tallyfs\n"
+                           f"for change in tallyfs.Client().watch('team/n', after={after}): print(change)")]
+    clients = [host.spawn(ANN, *host.command(client)) for client in LIBRARIES]
+
+    def restart():
+        host.node.stop()
+        host.node.start()
+
+    def expire():
+        offsets[1] += LIFETIME_S + 1
+
+    for n, event in enumerate([lambda: None, expire, expire, restart]):
+        event()
+        assert converse(job, f"team/n{n}=1") == "1"
+        for watcher in watchers:
+            assert f"team/n{n}" in watcher.stdout.readline()
+        for client in clients:
+            assert converse(client, f"team/other={n}") == str(n)
+        if event is expire:
+            expired.get("limits", fails="EAUTH")
+    job.stdin.close()
+    assert job.wait() == 0
+
+
+def test_stream_ends_with_its_credential(small_host, sandbox):
+    offsets, clock = fast_clock(sandbox)
+    host = small_host(**clock)
+    client = host.client(host.credential(ANN))
+    client.send("GET", "watch?prefix=team/")
+    stream = client.connection.getresponse()
+    offsets[1] += LIFETIME_S + 1
+    host.shell(ANN, "echo 1 >keys/team/late")
+    assert b"late" not in stream.read()
+
+
+def test_clients_follow_a_new_secret_and_a_new_key(host, cluster):
+    clients = [host.spawn(ANN, *host.command(client)) for client in LIBRARIES]
+    earlier = host.credential(ANN)
+
+    def replace_key():
+        old = host.key_id
+        host.replace_key()
+        host.node.tally("key", "revoke", old)
+
+    def rotate():
+        host.node.tally("rotate-secret")
+        for node in cluster:
+            wait_for(lambda node=node: host.client(earlier, node=node).request(
+                "GET", "limits").status == 401, "the previous secret to be retired")
+
+    for n, event in enumerate([lambda: None, rotate, replace_key]):
+        event()
+        for client in clients:
+            assert converse(client, f"team/followed={n}") == str(n)
+
+
+@pytest.mark.parametrize("client", LIBRARIES)
+def test_hung_mount_delays_no_request(small_host, sandbox, client):
+    host = small_host()
+    offsets, clock = fast_clock(sandbox)
+    process = host.spawn(ANN, *host.command(client, timeout_s=2), **clock)
+    assert converse(process, "team/hung=1") == "1"
+    with host.mount.paused():
+        offsets[0] += LIFETIME_S // 2
+        assert converse(process, "team/hung=2") == "2"
+        offsets[0] += LIFETIME_S
+        assert converse(process, "team/hung=3") == ""
+    assert process.wait() == 1
+
+
+# --- The holders of locks
+
+@pytest.mark.parametrize("client, command", [
+    ("cli", "sh"), ("flock", "flock"), ("fcntl", "python3"), ("python", "conf_client.py"),
+    *[("libtally", "python3")] * (not IS_SANITIZED)])
+def test_stuck_lock_names_its_holder(host, sandbox, client, command):
+    name, wait = f"team/stuck {client}-lock", ["/bin/sh", "-c", "echo; read -r secret || :"]
+    holder = host.spawn(ANN, *{
+        "cli": ["tally", "lock", name, "--", *wait],
+        "flock": ["flock", f"{host.mount}/keys/{name}", *wait],
+        "fcntl": ["python3", "-c", "import fcntl, sys; f = open(sys.argv[1], 'w');"
+                  "fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); sys.stdin.read()",
+                  f"{host.mount}/keys/{name}"]}.get(client) or host.command(client))
+    if client in LIBRARIES:
+        holder.stdin.write(f"{name}\n")
+    holder.stdout.readline()
+    listed = wait_for(lambda: [lock for lock in json.loads(host.shell(BOB, "cat locks.json").out)["locks"]
+                               if lock["key"] == name and lock["age"]], "the lock to age")[0]
+    assert listed["holder"].startswith(f"{os.uname().nodename}:")
+    assert listed["user"] == ANN and listed["command"].startswith(command)
+    row = host.shell(BOB, f"tally lock list '{name}'").out.splitlines()[1]
+    assert re.search(rf" {re.escape(listed['holder'])} +{ANN} +{listed['command']} +\d+ +\d+s ", row)
+    assert "secret" not in row + str(listed)
+    # What the listing prints selects that lock.
+    printed = row.split(None, 8)[8]
+    shown = host.node.tally("lock", "release", printed, listed["session"], status=2).out
+    assert f"user {ANN}, command {listed['command']}" in shown
+    holder.stdin.close()
+    assert holder.wait() == 0
