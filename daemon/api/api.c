@@ -124,7 +124,8 @@ static int join_share(struct request *r)
 		name = tally_bytes_str(SHARE_PUBLIC);
 	else if (request_is_operator(r))
 		name = tally_bytes_str(SHARE_LOCAL);
-	if (c->role != CONF_ROLE_NONE && http_req_identify(r->http, name))
+	if (c->role != CONF_ROLE_NONE &&
+	    http_req_identify(r->http, name, c->has_credential))
 		return request_fail(r, TALLY_EBUSY,
 		    "too many connections: this tenant has used up its share of max_conns; "
 		    "use another node, or raise that setting and the open file limit");

@@ -131,7 +131,8 @@ void request_observe(const struct request *r, int64_t start_ns)
 int request_hold(
     struct request *r, enum share_pool pool, uint32_t n, uint64_t capacity)
 {
-	if (!share_admits(r->share, pool, n, capacity))
+	if (!share_admits(
+		r->share, r->client.has_credential, pool, n, capacity))
 		return request_fail(r, TALLY_EBUSY,
 		    "this tenant has used up its share of the node's %s; "
 		    "try again when some of its requests have ended",

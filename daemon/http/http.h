@@ -181,8 +181,10 @@ const struct http_peer *http_req_peer(const struct http_req *req);
 
 /* Declare that the client is authenticated, and charge its connection to the
  * named share (daemon/util/share.h) from now on. Returns TALLY_EBUSY, and
- * closes the connection after the response, if that share has too many. */
-int http_req_identify(struct http_req *req, struct tally_bytes name);
+ * closes the connection after the response, if that share has too many.
+ * is_guest is as for share_admits. */
+int http_req_identify(
+    struct http_req *req, struct tally_bytes name, bool is_guest);
 
 /* Return the share that req's connection is charged to, without a reference.
  * Only with has_shares, and before req is over. */

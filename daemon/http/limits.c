@@ -156,7 +156,8 @@ void http_limits_admit(struct http_conn *c)
 	http_limits_trim(s);
 }
 
-int http_req_identify(struct http_req *req, struct tally_bytes name)
+int http_req_identify(
+    struct http_req *req, struct tally_bytes name, bool is_guest)
 {
 	struct http_conn *c = req->conn;
 	unsigned capacity, anonymous;
@@ -169,7 +170,7 @@ int http_req_identify(struct http_req *req, struct tally_bytes name)
 	capacity = conns_limit(c) - anonymous_limit(c->server) + anonymous;
 	share = share_get(name);
 	if (c->is_tcp && c->server->opts.max_conns >= DIVISIBLE_MIN &&
-	    !share_admits(share, SHARE_CONNECTIONS, 1, capacity)) {
+	    !share_admits(share, is_guest, SHARE_CONNECTIONS, 1, capacity)) {
 		share_put(share);
 		c->close = true;
 		return TALLY_EBUSY;
@@ -214,7 +215,8 @@ bool http_limits_fit(struct http_conn *c, size_t len)
 {
 	if (!c->share || len <= HTTP_RECYCLE_MAX)
 		return true;
-	if (!share_admits(c->share, SHARE_BUFFER_BYTES, len, BUFFER_BYTES_MAX))
+	if (!share_admits(
+		c->share, false, SHARE_BUFFER_BYTES, len, BUFFER_BYTES_MAX))
 		return false;
 	/* Other connections may be served before this one is recounted. */
 	c->charged += len;
@@ -229,7 +231,8 @@ void http_limits_enforce(struct http_conn *c)
 	/* The operator's streams and results are never cut off. */
 	if (share_is_exempt(c->share))
 		return;
-	if (!share_admits(c->share, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
+	if (!share_admits(
+		c->share, false, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
 		http_conn_close(c);
 }
 
@@ -242,7 +245,7 @@ int http_limits_charge_body(struct http_req *req)
 	if (!req->share)
 		req->share = share_ref(req->conn->share);
 	if (!share_admits(
-		req->share, SHARE_BUFFER_BYTES, more, BUFFER_BYTES_MAX))
+		req->share, false, SHARE_BUFFER_BYTES, more, BUFFER_BYTES_MAX))
 		return TALLY_EBUSY;
 	share_add(req->share, SHARE_BUFFER_BYTES, (int64_t)more);
 	req->charged += more;

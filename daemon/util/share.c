@@ -80,13 +80,14 @@ static bool exempt_admits(
 		   EXEMPT_BYTES_MAX;
 }
 
-bool share_admits(
-    const struct share *s, enum share_pool pool, uint64_t n, uint64_t capacity)
+bool share_admits(const struct share *s, bool is_guest, enum share_pool pool,
+    uint64_t n, uint64_t capacity)
 {
 	const uint64_t others = total_held[pool] - s->held[pool];
 	const uint64_t left = capacity > others ? capacity - others : 0;
 	/* The last unit cannot be divided. */
-	const uint64_t limit = left > 1 ? left * 3 / 4 : left;
+	const uint64_t whole = left > 1 ? left * 3 / 4 : left;
+	const uint64_t limit = is_guest ? whole - whole / 2 : whole;
 
 	if (s->is_exempt ? exempt_admits(s, pool, n)
 			 : s->held[pool] + n <= limit)

@@ -61,9 +61,10 @@ bool share_is(const struct share *s, struct tally_bytes name);
 bool share_is_exempt(const struct share *s);
 
 /* Report whether s may take n more units of a pool that has the given capacity.
- * A refusal is counted in the metrics. */
-bool share_admits(
-    const struct share *s, enum share_pool pool, uint64_t n, uint64_t capacity);
+ * A guest, who holds a user's credential, may fill only half of the share, and
+ * so cannot lock out the mounts. A refusal is counted in the metrics. */
+bool share_admits(const struct share *s, bool is_guest, enum share_pool pool,
+    uint64_t n, uint64_t capacity);
 
 /* Record that s has taken units or, if delta is negative, returned them. */
 void share_add(struct share *s, enum share_pool pool, int64_t delta);

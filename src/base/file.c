@@ -229,6 +229,14 @@ static bool is_published(int fd)
 	       getxattr(path, TALLY_FILE_STORE_MARK, NULL, 0) >= 0;
 }
 
+bool tally_file_may_follow(int dir_fd, int link_fd)
+{
+	struct stat st;
+
+	return fstat(link_fd, &st) == 0 && tally_file_is_trusted(dir_fd, &st) &&
+	       !is_published(link_fd);
+}
+
 static bool is_in_proc(int fd)
 {
 	struct statfs fs;
@@ -257,8 +265,7 @@ static int place_follow(struct place *p, struct tally_errmsg *msg)
 			err = check_untrusted(&st, 0, p->path.s, msg);
 		else if (!S_ISLNK(st.st_mode))
 			is_link = false;
-		else if (!tally_file_is_trusted(p->parent_fd, &st) ||
-			 is_published(fd))
+		else if (!tally_file_may_follow(p->parent_fd, fd))
 			err = tally_fail(msg, TALLY_EPERM,
 			    TALLY_FILE_LINK_REFUSAL, p->path.s);
 		else if (is_in_proc(fd))

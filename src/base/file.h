@@ -41,6 +41,9 @@ int tally_file_join(const char *dir, const char *name, struct tally_path *out,
  * user who can write to one can rename root's entries in it. An ordinary user
  * also trusts whatever that user owns. False if it cannot be determined. */
 bool tally_file_is_trusted(int dir_fd, const struct stat *entry);
+/* Whether a link in dir_fd, which is open with O_PATH, is trusted in that sense
+ * and does not come from the store. */
+bool tally_file_may_follow(int dir_fd, int link_fd);
 
 enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 

@@ -3,12 +3,16 @@
  *
  * The kernel resolves a path as far as it exists, and the mount reports what
  * that directory is in the store (TALLY_MOUNT_PATH). The rest is appended, so
- * the entry itself need not exist. Other names touch no file system. */
+ * the entry itself need not exist. Other names touch no file system.
+ *
+ * As for a local destination, no link is followed that another user could have
+ * put there. The walk holds each directory open, so none can be exchanged. */
 #include <config.h>
 
 #include "cli/cli.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -20,7 +24,7 @@
 
 /* A local path, divided where it ceases to be a directory. */
 struct walk {
-	char dir[PATH_MAX];
+	int dir_fd;          /* with O_PATH */
 	char rest[PATH_MAX]; /* each component follows a slash */
 	unsigned links;      /* followed so far */
 };
@@ -40,21 +44,49 @@ static int append(char path[PATH_MAX], struct tally_bytes name)
 static int walk_path(struct walk *w, const char *path, bool follows);
 
 /* The link may be dangling, since its target is what was removed. */
-static int walk_link(struct walk *w, const char *link)
+static int walk_link(struct walk *w, int link_fd)
 {
 	char target[PATH_MAX] = "";
 
 	if (++w->links > TALLY_FILE_LINKS_MAX)
 		return ELOOP;
-	if (readlink(link, target, sizeof(target) - 1) < 0)
+	if (!tally_file_may_follow(w->dir_fd, link_fd))
+		return EPERM;
+	if (readlinkat(link_fd, "", target, sizeof(target) - 1) < 0)
 		return errno;
 	return walk_path(w, target, true);
 }
 
+/* Enter name if it is a directory, and otherwise begin w->rest with it. */
+static int walk_enter(struct walk *w, const char *name, bool follows)
+{
+	int fd = openat(w->dir_fd, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	struct stat st;
+	int error = 0;
+
+	if (fd < 0 && errno != ENOENT)
+		return errno;
+	if (fd < 0)
+		return append(w->rest, tally_bytes_str(name));
+	if (fstat(fd, &st)) {
+		error = errno;
+	} else if (S_ISLNK(st.st_mode) && follows) {
+		error = walk_link(w, fd);
+	} else if (!S_ISDIR(st.st_mode)) {
+		error = append(w->rest, tally_bytes_str(name));
+	} else {
+		if (w->dir_fd >= 0)
+			(void)close(w->dir_fd);
+		w->dir_fd = fd;
+		return 0;
+	}
+	(void)close(fd);
+	return error;
+}
+
 static int walk_step(struct walk *w, struct tally_bytes name, bool follows)
 {
-	char next[PATH_MAX];
-	struct stat st;
+	char *text;
 	int error;
 
 	if (!name.len || op_choice(".", name) == 0)
@@ -65,27 +97,18 @@ static int walk_step(struct walk *w, struct tally_bytes name, bool follows)
 	}
 	if (*w->rest)
 		return append(w->rest, name);
-	memcpy(next, w->dir, sizeof(next));
-	if ((error = append(next, name)))
-		return error;
-	if (lstat(next, &st))
-		return errno == ENOENT ? append(w->rest, name) : errno;
-	if (S_ISLNK(st.st_mode) && follows)
-		return walk_link(w, next);
-	if (!S_ISDIR(st.st_mode))
-		return append(w->rest, name);
-	memcpy(w->dir, next, sizeof(next));
-	return 0;
+	text = tally_memdup(name.p, name.len);
+	error = walk_enter(w, text, follows);
+	free(text);
+	return error;
 }
 
 /* Continue w along path. A final link is followed only if follows is set, or
  * if path ends with a slash. */
 static int walk_path(struct walk *w, const char *path, bool follows)
 {
-	int error = 0;
+	int error = *path == '/' ? walk_enter(w, "/", false) : 0;
 
-	if (*path == '/')
-		(void)snprintf(w->dir, sizeof(w->dir), "/");
 	while (!error && *path) {
 		const size_t len = strcspn(path, "/");
 		const bool has_slash = path[len] == '/';
@@ -105,7 +128,7 @@ static int walk_current(struct walk *w)
 	struct stat st;
 
 	if (stat(".", &st) == 0 && st.st_nlink)
-		return 0;
+		return walk_enter(w, ".", false);
 	if (readlink("/proc/self/cwd", path, sizeof(path) - 1) < 0)
 		return errno;
 	end = path + strlen(path);
@@ -121,12 +144,13 @@ struct place {
 	bool is_directory;
 };
 
-/* Returns ENODATA if local is not in a mount. */
-static int ask_mount(const char *local, struct place *out)
+/* Returns ENODATA if fd, which has O_PATH, is not in a mount. */
+static int ask_mount(int fd, struct place *out)
 {
-	char text[PATH_MAX] = "", *rest = text;
+	char local[32], text[PATH_MAX] = "", *rest = text;
 	const char *cluster, *tenant;
 
+	(void)snprintf(local, sizeof(local), "/proc/self/fd/%d", fd);
 	if (getxattr(local, TALLY_MOUNT_PATH, text, sizeof(text) - 1) < 0)
 		return errno == ENOTSUP ? ENODATA : errno;
 	cluster = strsep(&rest, " ");
@@ -139,33 +163,58 @@ static int ask_mount(const char *local, struct place *out)
 	    out->mount.cluster, sizeof(out->mount.cluster), "%s", cluster);
 	(void)snprintf(
 	    out->mount.tenant, sizeof(out->mount.tenant), "%s", tenant);
-	(void)snprintf(out->mount.local, sizeof(out->mount.local), "%s", local);
 	(void)snprintf(out->path, sizeof(out->path), "%s", rest);
-	return 0;
+	return readlink(local, out->mount.local, PATH_MAX - 1) < 0 ? errno : 0;
+}
+
+/* From outside, the last component may be a file that is a bind mount, or a
+ * link to a directory of a mount. A link to a file names only itself. */
+static int find_from_outside(struct walk *w, struct place *out)
+{
+	char *name = tally_strdup(w->rest + 1);
+	const int fd = strchr(name, '/') ? -1
+					 : openat(w->dir_fd, name,
+					       O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	int error = fd < 0 ? ENODATA : ask_mount(fd, out);
+
+	if (fd >= 0 && error == ENODATA) {
+		*w->rest = '\0';
+		out->is_directory = true;
+		error = walk_enter(w, name, true);
+		if (!error)
+			error = *w->rest ? ENODATA : ask_mount(w->dir_fd, out);
+	}
+	if (fd >= 0)
+		(void)close(fd);
+	free(name);
+	return error;
+}
+
+static int find_walked(struct walk *w, struct place *out)
+{
+	const int error = ask_mount(w->dir_fd, out);
+
+	out->is_directory = !*w->rest;
+	if (out->is_directory)
+		return error;
+	if (error == ENODATA)
+		return find_from_outside(w, out);
+	return error ? error : append(out->path, tally_bytes_str(w->rest + 1));
 }
 
 static int find_place(const char *word, struct place *out)
 {
-	struct walk w = {.dir = "."};
-	struct stat st;
+	struct walk w = {.dir_fd = AT_FDCWD};
 	int error = *word == '/' ? 0 : walk_current(&w);
 
 	*out = (struct place){.mount.word = word};
 	if (!error)
 		error = walk_path(&w, word, false);
 	if (!error)
-		error = ask_mount(w.dir, out);
-	if (!error && *w.rest)
-		return append(out->path, tally_bytes_str(w.rest + 1));
-	out->is_directory = true;
-	if (error != ENODATA || stat(word, &st))
-		return error;
-	/* From outside, a link may lead to a directory of a mount, and a file
-	 * may be a bind mount. A link to a file names only itself. */
-	out->is_directory = S_ISDIR(st.st_mode);
-	if (!out->is_directory && (lstat(word, &st) || S_ISLNK(st.st_mode)))
-		return ENODATA;
-	return ask_mount(word, out);
+		error = find_walked(&w, out);
+	if (w.dir_fd >= 0)
+		(void)close(w.dir_fd);
+	return error;
 }
 
 static enum tally_space space_of(const struct place *p)
@@ -202,6 +251,11 @@ static int fail_place(const char *word, int error, struct tally_errmsg *msg)
 	if (error == ESTALE)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "'%s' is in a directory that has moved; give its new path",
+		    word);
+	if (error == EPERM)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "'%s' leads through a symbolic link that another user could have put there; "
+		    "give the path that it points to",
 		    word);
 	if (error != ENODATA)
 		return tally_fail(msg, TALLY_EINVAL,

@@ -112,7 +112,7 @@ static int read_credential(int root, char out[CLIENT_KEY_MAX + 1])
 	int error;
 
 	/* A read-only view of the mount gives a read-only credential. */
-	if (fd < 0 && errno == EROFS)
+	if (fd < 0 && (errno == EROFS || errno == EACCES))
 		fd = openat(root, TALLY_MOUNT_CREDENTIAL, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return errno;

@@ -148,7 +148,12 @@ static int open_first_key(struct tally *t, const struct tally_opts *opts,
 
 	t->key_file = tally_absolute_path(opts->key_file);
 	/* A mount names its users, which the holder of a credential may not. */
-	if (err && !opts->is_mount && tally_key_is_forbidden(opts->key_file))
+	if (err && opts->is_mount && tally_key_is_forbidden(opts->key_file))
+		return tally_fail(msg, TALLY_EACCES,
+		    "this user may not read the API key in %s; "
+		    "use root's mount, or name a key of your own in TALLY_KEY or -o keyfile (see tally-client.conf(5))",
+		    opts->key_file);
+	if (err && tally_key_is_forbidden(opts->key_file))
 		return tally_credentials_open(
 		    sources, t->key_file, &t->credentials, msg);
 	if (err)

@@ -185,7 +185,8 @@ class Reader:
         for v in lines:
             who, _, node = v["author"].partition("@")
             same((who, v.get("cause")), (c.author, c.cause), f"author and cause of {v}")
-            assert node in c.nodes, f"node of {v}: expected {c.nodes}"
+            assert v.get("node", "") in c.nodes, f"node of {v}: expected {c.nodes}"
+            same(node, "" if "key_id" in v else v.get("node", ""), f"host of {v}")
         old, new = self.tenant.at(c.revision - 1), self.tenant.at(c.revision)
         listed = []
         for v in lines:

@@ -117,7 +117,7 @@ test_get_and_history_read_the_past() {
 	expect_status 2 tally get --revision 1 --time "$time" added
 	expect_status 0 tally history --all app/host
 	[ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put attr put delete' ] || fail "$(cat "$work/out")"
-	grep -q "^$second 2.*Z put key:host@.*/$(id -un) app/host\$" "$work/out" ||
+	grep -q "^$second 2.*Z put $(id -un)@host app/host\$" "$work/out" ||
 		fail "$(cat "$work/out")"
 	[ "$(tally history --all --after "$second" app/host | wc -l)" -eq 1 ] || fail "history --after"
 	tally history --all /blobs/big | grep -q delete || fail "history of a blob"
@@ -171,7 +171,7 @@ test_tenants_and_prefixes_limit_the_past() {
 	expect_status 1 tally -k "$work/key" get --revision "$first" secret
 	expect_status 1 tally -k "$work/key" history secret
 	tally -k "$work/key" set app/host three
-	tally history --all app/host | tail -n 1 | grep -q " put key:reader@" ||
+	tally history --all app/host | tail -n 1 | grep -q " put $(id -un)@reader " ||
 		fail "the author is missing"
 	tally -t other key create neighbor >"$work/key"
 	expect_status 0 tally -k "$work/key" get --revision "$first" theirs

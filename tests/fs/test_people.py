@@ -16,6 +16,7 @@ from urllib.parse import quote
 import pytest
 
 from tallytest import BUILD, DEADLINE_S, SOURCE, Client, Node, files, require, run, wait_for
+from tallytest.client import RAW
 from tallytest.mount import Mount, install_clients, isolate_host, tls_cluster
 
 pytestmark = pytest.mark.root
@@ -215,6 +216,9 @@ def test_sudo_records_the_person(host, client):
     host.use(OUTSIDER, client, f"{name}/0=1", SUDO_USER=ANN, SUDO_UID=1, status=(1, 2, 3, 4, 5))
     host.use(ANN, client, f"{name}.own=1", SUDO_USER=ANN, SUDO_UID=1)
     assert host.authors(f"{name}.own") == [f"{ANN}@ops"]
+    # Nor can a user hide behind another.
+    host.use(ANN, client, f"{name}.forged=1", SUDO_USER=BOB, SUDO_UID=5)
+    assert host.authors(f"{name}.forged", "--author", f"{ANN}@ops") == [f"{BOB}@ops/{ANN}"]
 
 
 def test_every_printed_author_selects_its_changes(host, cluster, sandbox):
@@ -336,6 +340,25 @@ def test_credential_cannot_use_what_belongs_to_others(host):
     chunk = ann.post("blob/chunk", {"value": "private"})["hash"]
     ann.expect(200, "GET", f"blob/chunk?hash={chunk}")
     assert bob.request("GET", f"blob/chunk?hash={chunk}").status in (403, 404)
+
+
+def test_credential_cannot_lock_out_the_mount(small_host):
+    host = small_host()
+    credential = host.credential(ANN)
+    for n in range(16):
+        client = host.client(credential)
+        upload = host.sandbox.enter_context(client.connect())
+        upload.sendall(client.encode("PUT", f"blob/set?key=team/{n}", b"x" * 5000, Content_Type=RAW,
+                                     Content_Length=9999999))
+    wait_for(lambda: host.node.metric('tally_tenant_refusals_total{resource="uploads"}'),
+             "an upload to be refused")
+    request = client.encode("POST", "lock/open?ttl=300")
+    with client.connect() as pipe, pipe.makefile("rb") as responses:
+        for _ in range(80):
+            pipe.sendall(request * 100)
+            *_, last = itertools.islice((line for line in responses if line.startswith(b"{")), 100)
+    assert b"TALLY_ENOLOCK" in last
+    host.shell("root", "flock keys/team/lock cp /bin/sh blobs/team/copy; tally lock team/lock -- true")
 
 
 @pytest.mark.parametrize("verb", ["revoke", "disable"])
@@ -512,7 +535,8 @@ def test_stuck_lock_names_its_holder(host, sandbox, client, command):
         "flock": ["flock", f"{host.mount}/keys/{name}", *wait],
         "fcntl": ["python3", "-c", "import fcntl, sys; f = open(sys.argv[1], 'w');"
                   "fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); sys.stdin.read()",
-                  f"{host.mount}/keys/{name}"]}.get(client) or host.command(client))
+                  f"{host.mount}/keys/{name}"]}.get(client) or host.command(client),
+        SUDO_USER=BOB)
     if client in LIBRARIES:
         holder.stdin.write(f"{name}\n")
     holder.stdout.readline()

@@ -125,6 +125,18 @@ def test_subdir_links_and_bind_mounts(host, sandbox):
         cwd=sandbox.dir, env=host.env)
 
 
+@pytest.mark.parametrize("uid", [0, ALICE + 1])
+def test_another_users_link_is_not_followed(host, sandbox, uid):
+    path, name = team(host)
+    sandbox.dir.chmod(0o1777)
+    shell(host, "mkdir -m 700 private; printf 1 >private/f; sync .", path, uid)
+    shell(host, f"ln -s private trap; ln -s {path}/private {sandbox.dir}/trap; sync .", path)
+    for trap in "./trap", f"{sandbox.dir}/trap":
+        for command in f"get {trap}/f", f"set {trap}/f 2", f"chmod 777 {trap}/", f"rm -r {trap}/ --yes":
+            assert "another user could" in shell(host, f"tally {command}", path, uid, status=2).err
+    assert shell(host, f"tally get {name}/private/f", path, uid).out == "1"
+
+
 def test_foreign_paths_are_refused(host, sandbox):
     host.node.tally("tenant", "create", "shop")
     shop = Mount(sandbox, host.node, "shop", f"keyfile={host.node.key_file('shop')}").start()

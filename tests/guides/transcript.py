@@ -20,8 +20,8 @@ import sys
 import textwrap
 
 # A word that differs between runs: a number, time, ID or host name, all of which
-# have a digit, or a unit, an absolute path, a quoted name or a mark in a table.
-FIGURE = re.compile(r'.*\d.*|\(?/.*|".*"|([KMG]i)?B\W?|[mµu]?s|[*-]')
+# have a digit, or an author, a unit, an absolute path, a quoted name or a mark in a table.
+FIGURE = re.compile(r'.*[\d@].*|\(?/.*|".*"|([KMG]i)?B\W?|[mµu]?s|[*-]')
 # Words that depend on an election, or on how busy and full the machine is.
 ALTERNATIVES = ("leader|follower", "healthy|degraded", "OK|WARN|WARNING", "failure|failures",
                 "put|rename")  # a pause splits an editor's save

@@ -130,7 +130,7 @@ test_tables_have_headings() {
 	has_heading 'id role state tenant prefix .* name' key list
 	has_heading 'name state entries bytes' tenant list
 	has_heading 'events bytes last_event topic' topic list
-	has_heading 'state type range holder pid path' lock job -- tally lock list
+	has_heading 'state type range holder user command pid age path' lock job -- tally lock list
 	has_heading 'id role state .* name address' member list
 	has_heading 'id state created .* label' backup list --long
 	has_heading 'id state entries .* label' backup list

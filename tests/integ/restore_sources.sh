@@ -15,7 +15,6 @@ photo_chunk() {
 }
 
 setup() {
-	umask 077
 	make_secret key
 	echo "{archive: {enabled: true}, backup: {dir: $work/site, key_file: $work/key}}" >yaml
 }

@@ -60,7 +60,7 @@ def test_data_commands_use_tcp_and_an_ordinary_key(node):
     node.tally("set", "a", "1")
     node.tally("set", "a", "2", on_socket=True)
     changes = node.tally("history", "--all", "a").out.splitlines()
-    assert ["key:host@" in line for line in changes] == [True, False]
+    assert ["@host " in line for line in changes] == [True, False]
     assert [key["role"] for key in node.api.get("admin/api/list")["keys"]] == ["readwrite"]
     node.socket.unlink()
     assert node.tally("get", "a").out == "2"

@@ -84,7 +84,7 @@ def test_a_lease_that_is_not_renewed_ends(shared_node, api):
 def test_invalid_requests_are_refused(shared_node, api):
     for body in ({}, {"key": ""}, {"key": "a//b"}, {"key": "x", "ttl": 1000},
                  {"key": "x", "ttl": "y"}, {"key": "x", "session": "-1"},
-                 {"key": "x", "name": "n" * 65}):
+                 {"key": "x", "name": "n" * 129}):
         assert "code" in api.expect(400, "POST", "lock/acquire", body).json
     api.expect(404, "GET", "get?key=x")
     api.expect(400, "POST", "lock/renew", {})

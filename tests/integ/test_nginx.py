@@ -110,7 +110,9 @@ def test_one_revert_undoes_an_edit_that_was_spread_over_the_nodes(site):
         return time.monotonic() - began < 1 and f"spread{began}"
 
     directory = wait_for(write_burst, "six writes within a second")
-    assert len(set(re.findall(r"key:\S+", node.tally("history", directory, "--all").out))) > 1
+    changes = node.tally("--json", "history", directory, "--all").json["versions"]
+    assert len({change["node"] for change in changes}) > 1
+    assert len({change["author"] for change in changes}) == 1
     edit = node.tally("history", directory).out.splitlines()[-1].split()[0]
     assert "6 removed" in node.tally("revert", directory, edit, "--yes").out
 

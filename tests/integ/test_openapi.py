@@ -258,6 +258,7 @@ def accounts(call):
     alias = call("alias_create", headers=as_key)["alias"]
     for name in "alias_list", "status", "ping", "limits":
         call(name, headers=as_key)
+    call("credential", headers={**as_key, "X-Tally-Caller": "1000:1000"})
     call("limits_set", tenant="acme", limits={"entries": 100})
     call("limits_get", tenant="acme")
     call("key_show", api_key=plain["key"])

@@ -296,6 +296,8 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 
 	if (!err)
 		err = need_session(r, a);
+	if (!err && a->has_user && r->client.has_credential)
+		err = request_reject(r, "user", "an API key");
 	if (!err && must_check_inode(r)) {
 		/* This runs the handler again, with a current view. */
 		if (r->view.barrier != OP_BARRIER_LOCKS)

@@ -518,6 +518,8 @@ static int check_start(struct request *r, uint64_t from)
 
 static bool is_for_mount(const struct request *r, const struct watch_args *a)
 {
+	if (r->client.has_credential) /* no mount has one */
+		return false;
 	return r->headers.accepts_raw && !ws_is_requested(r->http) &&
 	       (a->early || a->departures);
 }

@@ -535,12 +535,10 @@ static int check_may_vouch(struct request *r)
 	if (c->has_credential)
 		return request_fail(r, TALLY_EPERM,
 		    "a credential cannot obtain another; read a new one from the mount");
-	if (!c->has_key)
+	if (!c->has_key || !c->names_caller)
 		return request_fail(r, TALLY_EPERM,
-		    "a credential requires an API key; the users of a node connect to its socket");
-	if (!c->names_caller)
-		return request_fail(r, TALLY_EPERM,
-		    "a credential is for a user other than root, in X-Tally-Caller; root uses the API key");
+		    "a credential requires an API key, and a user other than root in X-Tally-Caller; "
+		    "root uses that key, and the users of a node its socket");
 	/* A credential has the tenant of its key. */
 	if (!c->is_confined && !tally_tenant_is_default(c->tenant))
 		return request_fail(r, TALLY_EPERM,

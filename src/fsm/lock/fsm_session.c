@@ -140,6 +140,12 @@ int fsm_session_check_new(struct fsm_ctx *c, const struct cmd_session *op)
 		    c->txn, FSM_COUNT_SESSIONS, c->tenant.id, &own);
 	if (err)
 		return err;
+	/* Its ordinary users get half of its share, and leave the rest to their
+	 * hosts' mounts. */
+	if (c->caller.key_id.len && c->caller.flags & CMD_CALLER_CHECK_MODES) {
+		n.sessions += own;
+		own *= 2;
+	}
 	/* A tenant gets three quarters of what the others leave. */
 	return n.sessions + own / 3 >= FSM_SESSIONS_MAX ? TALLY_ENOLOCK : 0;
 }

@@ -486,7 +486,7 @@ class _Credentials:
         try:
             file = os.open("ctl/credential", os.O_RDWR, dir_fd=root)
         except OSError as cause:
-            if cause.errno != errno.EROFS:
+            if cause.errno not in (errno.EROFS, errno.EACCES):
                 raise
             file = os.open("ctl/credential", os.O_RDONLY, dir_fd=root)
         try:

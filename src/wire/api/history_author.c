@@ -83,6 +83,9 @@ struct parts {
 	struct part person;
 	struct part host; /* the API key, or else the node of the socket */
 	struct part user; /* that the person has become through sudo */
+	/* The user if there is one, unless that is root. Only root's claim of a
+	 * person can be believed, so no other may hide behind it. */
+	struct part accountable;
 };
 
 static struct part user_part(struct tally_bytes name, uint32_t uid)
@@ -112,6 +115,7 @@ static struct parts parts_of(const struct history_author *a)
 		p.user = p.person;
 		p.person = (struct part){.name = claim.sudo_user};
 	}
+	p.accountable = claim.sudo_user.len && claim.uid ? p.user : p.person;
 	return p;
 }
 
@@ -173,7 +177,7 @@ void history_author_format(
 struct tally_bytes history_author_person(
     const struct history_author *a, struct history_person *buf)
 {
-	const struct part person = parts_of(a).person;
+	const struct part person = parts_of(a).accountable;
 
 	memcpy(buf->text, person.number, sizeof(buf->text));
 	return person.name.len ? person.name : tally_bytes_str(buf->text);
@@ -220,12 +224,16 @@ static bool take_part(
 /* Match NAME or PERSON@HOST[/USER]. A name may contain "@". */
 static bool user_matches(const struct parts *p, struct tally_bytes pattern)
 {
+	bool has_user;
+
 	if (part_matches(&p->person, pattern) ||
 	    part_matches(&p->user, pattern))
 		return true;
-	(void)take_part(&pattern, '/', &p->user);
-	return take_part(&pattern, '@', &p->host) &&
-	       part_matches(&p->person, pattern);
+	has_user = take_part(&pattern, '/', &p->user);
+	if (!take_part(&pattern, '@', &p->host))
+		return false;
+	return part_matches(&p->person, pattern) ||
+	       (!has_user && part_matches(&p->accountable, pattern));
 }
 
 static bool matches(const struct history_change *c, struct tally_bytes pattern)

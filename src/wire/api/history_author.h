@@ -54,15 +54,17 @@ struct history_person {
 	char text[HISTORY_NUMBER_MAX];
 };
 
-/* Return the name or number of the author's person alone, unescaped, or nothing
- * for a key without a user. The result points into a or buf. */
+/* Return the name or number of the author's user, unescaped, or nothing for a
+ * key without one. For root under sudo it is the person. The result points into
+ * a or buf. */
 struct tally_bytes history_author_person(
     const struct history_author *a, struct history_person *buf);
 
 /* Return true if the pattern is empty or selects the author. Users are given by
  * name or number, and keys by name or ID:
  *
- *     PERSON@HOST        that person's changes there, with or without sudo
+ *     PERSON@HOST        that person's changes there, with or without sudo,
+ *                        and unless it is root, those made as that user
  *     PERSON@HOST/USER   only those made as USER through sudo
  *     user:NAME          all changes by that person, or as that user
  *     key:NAME           all changes with that API key

@@ -116,6 +116,7 @@ START_TEST(sudo_adds_the_person_and_hides_no_user)
 	ck_assert(
 	    matches(c, "ann") && matches(c, "ann@ops") && matches(c, "ops"));
 	ck_assert(matches(c, "root") && matches(local, "user:7"));
+	ck_assert(matches(local, "app@n1") && !matches(local, "app@n1/app"));
 	ck_assert(!matches(c, "root@ops") && !matches(c, "ann@ops/app"));
 	ck_assert(!matches(root, "ann@ops/root") && !matches(local, "ann@ops"));
 	ck_assert(!history_claims_agree(&c.author, &root.author));
