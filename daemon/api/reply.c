@@ -182,13 +182,13 @@ void reply_error(struct request *r, int err)
 	if (err == TALLY_EACCES && !*r->msg.text && request_checks_modes(r))
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32
-		    " by the mode of the entry or of a directory above it; see `tally list -l`",
+		    " by the mode of the entry or of a directory above it; see `tally stat`",
 		    r->client.caller.uid);
 	if (err == TALLY_EPERM && !*r->msg.text && request_checks_modes(r))
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32
 		    ": this needs root or the entry's owner, as does a removal from a top or sticky directory; "
-		    "see `tally list -l`",
+		    "see `tally stat`",
 		    r->client.caller.uid);
 	if (err == TALLY_ENOTENANT && !*r->msg.text)
 		(void)request_fail_tenant(r,

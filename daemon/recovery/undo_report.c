@@ -24,7 +24,8 @@ static const struct {
     [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
 	"wait for the holder (`tally lock list`), or have the job lock a name elsewhere"},
     [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
-	"get write access to it and its directory, and join its group, or run this as root"},
+	"you need write access to it and its directory, and only its owner or the user who removed it can bring it back; "
+	"ask one of them or root, or take a copy with `tally cp --at`"},
     [UNDO_UNRETAINED] = {"not_retained",
 	"has an expired version that the history does not retain",
 	"restore it from a backup"},

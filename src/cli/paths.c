@@ -301,7 +301,7 @@ static int compare_mounts(const struct cli_mount *m, const char *whose,
 {
 	if (strcmp(m->cluster, other->cluster) != 0)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "'%s' is in a mount of the cluster %s, but %s the cluster %s; select one with -u or -s",
+		    "'%s' is in a mount of the cluster %s, but %s the cluster %s; select one with -u and -k, or with -s",
 		    m->word, m->cluster, whose, other->cluster);
 	if (strcmp(m->tenant, other->tenant) != 0)
 		return tally_fail(msg, TALLY_EINVAL,

@@ -284,7 +284,7 @@ def test_commands_that_need_no_key_work_without_it(host):
     assert run(*tally, "health", **context).out == "ready\n"
     for command in "doctor", "backup list", "history who", "lock who -- true", "mirror a /run/a":
         result = run(*tally, *command.split(), status=None, **context)
-        assert result.status and "ctl/" in result.out + result.err, command
+        assert result.status and "mount of root" in result.out + result.err, command
     host.node.tally("backup", "create")
     backup = host.sandbox.write("copy", host.node.tally("backup", "download", "latest", "-").stdout)
     context = host.prepare(Case(host="invalid"))

@@ -180,7 +180,7 @@ def test_two_users_follow_the_guides_in_one_directory(host, sandbox):
     script += run("sh", SOURCE / "tests/guides/team_tour", host.mount).out
     sandbox.dir.chmod(0o1777)
     for user in ANN, BOB:
-        host.shell(BOB, "umask 022; find keys/team blobs/team -mindepth 1 -delete")
+        host.shell("root", "find keys/team blobs/team -mindepth 1 -delete")
         host.shell(user, f"set -x; {script}\nrm \"$TMPDIR/out\"", TMPDIR=sandbox.dir)
 
 
@@ -197,6 +197,56 @@ def test_a_user_undoes_her_mistake_while_another_writes(host, space):
     assert set(host.authors("--after", before)) == {f"{ANN}@ops", f"{BOB}@ops"}
     host.shell(ANN, f"tally revert --since {before} --author {ANN}@ops --yes; sync .")
     assert host.shell(BOB, f"cat {space}/team/undo/* keys/team/beat").out == "good\n" * 12 + "12"
+
+
+MISTAKES = ["rm d/f", "rm -r d", "sed -i s/1/2/ d/f", "echo 2 >d/f; rm d/f", "mv d/sub/g d/f",
+            "rm d/f; echo 2 >d/f", "tally rm -r ./d --yes", "tally apply $EMPTY ./d --allow-empty --yes",
+            "tally apply $OTHER ./d --yes"]
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_a_user_undoes_her_mistake_in_a_colleagues_files(host, sandbox, space, mistake):
+    sandbox.dir.chmod(0o755)
+    other = sandbox.write("other/f", "2", 0o644).parent
+    (sandbox.dir / "empty").mkdir()
+    top = f"{space}/team/{next(numbers)}"
+    show = f"sync .; cd {top}; find d ! -type d -printf '%p %u %g %m\\n' | sort; cat d/f; ls -dl d/sub"
+    host.shell(BOB, f"mkdir -p {top}/d/sub; cd {top}; echo 1 | tee d/f d/sub/g; ln -s f d/l; sync .")
+    before, revision = host.shell(BOB, show).out, host.node.api.get("/status")["revision"]
+    host.shell(ANN, f"cd {top}; {mistake}; sync .", EMPTY=sandbox.dir / "empty", OTHER=other)
+    host.shell(ANN, f"tally revert ./{top} --since {revision} --author {ANN}@ops --yes")
+    assert host.shell(BOB, show).out.split()[:-4] == before.split()[:-4]
+
+
+@pytest.mark.parametrize("steps", [
+    [(BOB, "rm d/f")], [(ANN, "echo 2 >d/f"), (BOB, "rm d/f")],
+    [(ANN, "mv d/f d/moved"), (BOB, "rm d/moved")],
+    # Her own file must not return into a directory that has been closed to her.
+    [(ANN, "echo 1 >d/own; rm d/f"), (None, None), (ANN, "rm d/own"), (BOB, "chmod 755 d"),
+     (ANN, "rmdir d")]], ids=str)
+def test_a_user_brings_back_nothing_that_she_could_not_have_kept(host, steps):
+    top = f"keys/team/{next(numbers)}"
+    host.shell(BOB, f"mkdir -p {top}/d; echo 1 >{top}/d/f")
+    for user, script in [(None, None), *steps]:
+        if user:
+            host.shell(user, f"cd {top}; {script}; sync .")
+        else:
+            revision = host.node.api.get("/status")["revision"]
+    for author in "", f"--author {ANN}":
+        host.shell(ANN, f"tally revert ./{top} --since {revision} {author} --force --yes", status=None)
+        assert not {"f", "own"} & set(host.shell(BOB, f"sync .; ls {top}/d || :").out.split())
+
+
+@pytest.mark.parametrize("link", [":", "ln f g"])
+@pytest.mark.parametrize("mistake", ["rm f", "mv f moved"])
+def test_open_file_does_not_become_a_colleagues(host, space, mistake, link):
+    top = f"{space}/team/{next(numbers)}"
+    host.shell(BOB, f"mkdir {top}; (umask 022; echo his >{top}/f); sync .")
+    revision = host.node.api.get("/status")["revision"]
+    host.shell(ANN, f"""cd {top}; {mistake}; echo hers >f; {link}; exec 3>>f
+        tally revert . --since {revision} --yes; echo forged >&3 || :""", status=None)
+    result = host.shell(BOB, f"sync .; stat -c %U {top}/f; cat {top}/f").out
+    assert result == f"{BOB}\nhis\n" or (link != ":" and result.startswith(ANN))
 
 
 # --- Authors
@@ -353,11 +403,13 @@ def test_credential_cannot_lock_out_the_mount(small_host):
     wait_for(lambda: host.node.metric('tally_tenant_refusals_total{resource="uploads"}'),
              "an upload to be refused")
     request = client.encode("POST", "lock/open?ttl=300")
-    with client.connect() as pipe, pipe.makefile("rb") as responses:
+    with client.connect() as pipe:
         for _ in range(80):
             pipe.sendall(request * 100)
-            *_, last = itertools.islice((line for line in responses if line.startswith(b"{")), 100)
-    assert b"TALLY_ENOLOCK" in last
+            responses = b""
+            while responses.count(b"}") < 100:
+                responses += pipe.recv(1 << 16)
+    assert b"TALLY_ENOLOCK" in responses
     host.shell("root", "flock keys/team/lock cp /bin/sh blobs/team/copy; tally lock team/lock -- true")
 
 
@@ -545,7 +597,7 @@ def test_stuck_lock_names_its_holder(host, sandbox, client, command):
     assert listed["holder"].startswith(f"{os.uname().nodename}:")
     assert listed["user"] == ANN and listed["command"].startswith(command)
     row = host.shell(BOB, f"tally lock list '{name}'").out.splitlines()[1]
-    assert re.search(rf" {re.escape(listed['holder'])} +{ANN} +{listed['command']} +\d+ +\d+s ", row)
+    assert re.search(rf" {re.escape(listed['holder'])} +{ANN} +{listed['command']} +[-\d]+ +\d+s ", row)
     assert "secret" not in row + str(listed)
     # What the listing prints selects that lock.
     printed = row.split(None, 8)[8]

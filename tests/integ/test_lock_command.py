@@ -309,7 +309,7 @@ def test_release_fences_the_holder_that_it_has_shown(shared_node):
     other = acquire(node, "another", session=grant["session"])
     preview = node.tally("lock", "release", "stuck", status=2).out
     assert "held by cron" in preview and "  another\n" in preview
-    command = preview.split("to release it: tally ")[1].split()
+    command = preview.split("to release it as an administrator: tally ")[1].split()
     later = acquire(node, "stuck", shared=True)
     assert "several holders" in node.tally("lock", "release", "stuck", "--yes", status=2).err
     fenced_write(node, grant, 0)

@@ -449,7 +449,8 @@ static int send_selection(struct cli *c)
 	(void)fflush(stdout);
 	return cli_fail(c, c->subject, TALLY_ECOMPARE,
 	    "nothing was reverted: the latest edit may be only part of a command; "
-	    "run one of the commands above, which also overwrites later writes to the entries that it reverts");
+	    "run one of the commands above, which also overwrites later writes to the entries that it reverts; "
+	    "to undo only one person's changes, add --author");
 }
 
 /* Send c->call. source overrides the name in the result. */

@@ -277,7 +277,9 @@ static bool take_lock(struct list_state *l, const cJSON *lock)
 		    cli_field(lock, "end"));
 	else
 		columns_addf(t, "all");
-	columns_add_members(t, lock, "holder|user|command|pid");
+	columns_add_members(t, lock, "holder|user|command");
+	columns_addf(
+	    t, "%s", json_get_u64(lock, "pid") ? cli_field(lock, "pid") : "-");
 	columns_addf(t, "%s", cli_lock_age(lock, &age));
 	columns_add(t, cli_json_name(lock, "key", 0, &path)
 			   ? tally_buf_bytes(&path)

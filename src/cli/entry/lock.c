@@ -169,13 +169,20 @@ static void lock_abandon(struct lock_run *r)
 		    "the lock was lost: the store was rolled back");
 }
 
-static const char *lock_loss_text(int err)
+/* err is the result of the last renewal. */
+static void lock_report_loss(struct lock_run *r, int err)
 {
+	struct tally_errmsg msg = r->c->response.error;
+
 	if (err == TALLY_ESESSION)
-		return "the lock was lost: its lease expired, or it was released by an administrator";
-	if (err == TALLY_ENOTENANT)
-		return "the lock was lost: its tenant has been deleted";
-	return "the lock was lost: its lease could not be renewed";
+		(void)tally_fail(&msg, err,
+		    "its lease expired, or it was released by an administrator");
+	else if (err == TALLY_ENOTENANT)
+		(void)tally_fail(&msg, err, "its tenant has been deleted");
+	else
+		tally_fail_prefix(&msg, "its lease could not be renewed");
+	tally_fail_prefix(&msg, "the lock was lost");
+	(void)cli_fail(r->c, r->name, TALLY_ESESSION, msg.text);
 }
 
 /* Renew the lease, and set r->lost if it has expired. The fence makes this fail
@@ -205,8 +212,7 @@ static bool lock_renew(struct lock_run *r)
 		r->must_close = err == TALLY_ESESSION;
 		if (!r->has_started) /* lock_get() requests it again */
 			return false;
-		(void)cli_fail(
-		    r->c, r->name, TALLY_ESESSION, lock_loss_text(err));
+		lock_report_loss(r, err);
 	}
 	return false;
 }

@@ -146,7 +146,8 @@ static void print_command(const struct cli *c, const cJSON *holder)
 	tally_buf_printf(&command, " %" PRIu64 " --yes", session_of(holder));
 	if (c->tenant && strcmp(c->tenant, "default") != 0)
 		tally_buf_printf(&command, " -t %s", c->tenant);
-	cli_print_command(c, "to release it", tally_buf_bytes(&command));
+	cli_print_command(
+	    c, "to release it as an administrator", tally_buf_bytes(&command));
 	tally_buf_fini(&command);
 }
 

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
+#include "fsm/history/history_index.h"
 #include "store/chunk_index.h"
 #include "wire/api/history_author.h"
 
@@ -302,21 +303,26 @@ static int is_carried(struct undo_plan *p, struct undo_item *i, bool *out)
 	return is_moved_back(p, i, out);
 }
 
-/* Check that the caller may write in a directory that is moved back to i. Its
- * owner can, if need be after a chmod. */
+/* Check that the caller may write in a directory that is moved back to i, or
+ * created there. Its owner can, if need be after a chmod. */
 static int check_moved_dir(struct undo_plan *p, const struct undo_item *i)
 {
 	const struct undo_item *from = undo_at(p, i->from);
-	struct fsm_entry cur;
+	struct fsm_entry dir;
 	struct tally_attr a;
 	int err;
 
-	if (!from || i->action != UNDO_ADD || i->kind_wanted != TALLY_KIND_DIR)
+	if (i->action != UNDO_ADD || i->kind_wanted != TALLY_KIND_DIR)
 		return 0;
-	err = undo_current(p, from->key, &cur);
-	if (err || cur.e.uid == p->op.caller.uid)
+	/* Only a revert can create another user's; see is_own_removal. */
+	if (!from && p->op.type != CMD_REVERT)
+		return 0;
+	err = from ? undo_current(p, from->key, &dir)
+		   : history_get(p->txn, undo_view(p, 0, i->key, i->target),
+			 i->key, HISTORY_ATTRIBUTES, &dir.e);
+	if (err || dir.e.uid == p->op.caller.uid)
 		return err;
-	entry_attr(&cur.e, &a);
+	entry_attr(&dir.e, &a);
 	return query_check_mode(&p->op.caller, &a, QUERY_WRITE | QUERY_SEARCH);
 }
 
@@ -333,6 +339,49 @@ static int check_moved_dirs(struct undo_plan *p, const struct undo_item *i)
 	return err || !dir ? err : check_moved_dir(p, dir);
 }
 
+static bool is_by_caller(
+    const struct undo_plan *p, const struct history_change *c)
+{
+	const struct history_claim claim = history_author_claim(&c->author);
+
+	if (history_is_expiry(c))
+		return false;
+	if (!c->author.key_id.len)
+		return c->author.uid == p->op.caller.uid;
+	return claim.is_set && claim.uid == p->op.caller.uid;
+}
+
+/* Check whether the caller has removed or replaced the wanted entry of i, and
+ * no other user had changed it since its target. The caller could have renamed
+ * it instead, and so gains nothing by bringing it back with its owner. */
+static int is_own_removal(struct undo_plan *p, const struct undo_item *i,
+    const struct entry *wanted, bool *out)
+{
+	struct history_index x;
+	struct history_change c;
+	int err;
+
+	*out = false;
+	if (p->op.type != CMD_REVERT)
+		return 0;
+	err = history_index_get(p->txn, i->key, &x);
+	if (!err)
+		err = history_index_find(
+		    &x, (struct history_id){i->target + 1, 0});
+	for (; !err && !(err = history_index_change(&x, &c));
+	     err = history_index_next(&x)) {
+		if (c.image == HISTORY_ABSENT || c.before.ino != wanted->ino)
+			break;
+		if (c.kind == HISTORY_TOUCH)
+			continue;
+		/* After a rename, another user may have removed it. */
+		*out = is_by_caller(p, &c) && !history_has_moved(&c);
+		if (!*out)
+			break;
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 /* Check that the caller could create an entry with this owner and group. */
 static int check_owner(
     struct undo_plan *p, const struct undo_item *i, const struct entry *wanted)
@@ -341,15 +390,18 @@ static int check_owner(
 	const struct query_scope s = scope_of(i->key);
 	struct tally_bytes dir = entry_key_path(i->key);
 	struct tally_attr a;
-	bool is_moved;
-	int err = is_moved_back(p, i, &is_moved);
+	const bool is_own = wanted->uid == caller->uid;
+	bool is_back;
+	int err = is_moved_back(p, i, &is_back);
 
-	if (err || is_moved)
+	if (err || is_back ||
+	    (is_own && cmd_caller_in_group(caller, wanted->gid)))
 		return err;
-	if (wanted->uid != caller->uid)
+	err = is_own_removal(p, i, wanted, &is_back);
+	if (err || is_back)
+		return err;
+	if (!is_own)
 		return TALLY_EPERM;
-	if (cmd_caller_in_group(caller, wanted->gid))
-		return 0;
 	do {
 		dir.len = tally_path_parent(dir);
 		err = query_stat(p->txn, &s, dir, &a);
@@ -397,6 +449,9 @@ static bool is_replaceable(const struct undo_item *i,
 		return false;
 	if (!wanted || !undo_is_in_place(i))
 		return true;
+	/* An inode with several names cannot be UNDO_REOWNED. */
+	if (cur->e.uid != wanted->uid)
+		return false;
 	/* A file that was modified in place needs the right to do that. */
 	return cur->e.ino != wanted->ino;
 }

@@ -220,6 +220,16 @@ static int link_source(struct undo_plan *p, struct undo_item *i, uint64_t ino)
 	return err;
 }
 
+static bool is_reowned(const struct undo_plan *p, const struct undo_item *i,
+    const struct entry *cur, const struct entry *wanted)
+{
+	if (!(p->op.caller.flags & CMD_CALLER_CHECK_MODES))
+		return false;
+	if (i->flags & UNDO_LINKED || i->kind_now == TALLY_KIND_DIR)
+		return false;
+	return i->kind_now && cur->uid != wanted->uid;
+}
+
 /* cur is zero, or wanted NULL, if that state has no entry. */
 static int choose_action(struct undo_plan *p, struct undo_item *i,
     const struct entry *cur, const struct entry *wanted)
@@ -239,6 +249,8 @@ static int choose_action(struct undo_plan *p, struct undo_item *i,
 	err = undo_link_add(p, i, cur, wanted);
 	if (err)
 		return err;
+	if (is_reowned(p, i, cur, wanted))
+		i->flags |= UNDO_REOWNED;
 	/* The inode numbers of a backup may be those of another cluster. */
 	if (undo_is_staged(p) || cur->ino == wanted->ino)
 		return 0;

@@ -31,12 +31,17 @@ enum undo_flags {
 	/* Set by the comparison if the entry or its target has
 	 * several names. */
 	UNDO_LINKED = 1 << 13,
+	/* Set by the comparison if an ordinary user gives any other file a new
+	 * owner. It is replaced, or the user could write to it through a
+	 * descriptor that is still open. */
+	UNDO_REOWNED = 1 << 14,
 };
 
 /* Return true if the entry of i, if any, retains its inode. */
 static inline bool undo_is_in_place(const struct undo_item *i)
 {
-	return i->kind_now == i->kind_wanted && !(i->flags & UNDO_RELINKED);
+	return i->kind_now == i->kind_wanted &&
+	       !(i->flags & (UNDO_RELINKED | UNDO_REOWNED));
 }
 
 /* Return true if the targets do not come from the history. */
