@@ -6,7 +6,7 @@
 # Its halves mostly wait for alerts, so they run at once on two sites.
 # shellcheck disable=SC2034 # read by site.sh
 year=(
-	'chores reboots shutdown certificate proxy_outage full_disk mistakes cluster_lost'
+	'chores reboots shutdown certificate proxy_outage full_disk mistakes users cluster_lost'
 	'crashes power_cut dead_node node_cut_off client_cut_off name_server_outage bucket_outage'
 )
 
@@ -232,6 +232,35 @@ mistakes() {
 	run ops2 'cd /srv/tally; flock keys/team/git.lock rm -r blobs/team/repo.git'
 	eventually grep 'repo.git.*No such file' "$(job_log ops1 git.err)"
 	on ops1 tally revert /blobs/team --since "$before" --author root@ops2 --yes
+}
+
+# as_user USER SCRIPT: in the mount of ops1.
+as_user() { on ops1 runuser -u "$1" -- sh -ec "cd /srv/tally; umask 002; TMPDIR=~; $2"; }
+
+# Two people without sudo or a key follow the guides. The jobs have the name "team" already.
+users() {
+	local user script before writer
+	script=$({
+		python3 "$top_srcdir/tests/guides/transcript.py" "$top_srcdir/doc/SCRIPTING.md" 'A nightly backup'
+		sh "$top_srcdir/tests/guides/team_tour" /srv/tally
+	} | sed 's/\bteam\b/crew/g')
+	quietly run ops1 'apt-get install jq; groupadd crew; useradd -mG crew ann; useradd -mG crew bob
+		install -d -m 2775 -g crew /srv/tally/keys/crew /srv/tally/blobs/crew'
+	for user in ann bob; do
+		as_user $user 'find keys/crew blobs/crew -mindepth 1 -delete'
+		quietly as_user $user "set -x; $script"
+	done
+
+	as_user bob 'cp -r /usr/share/common-licenses keys/crew/papers; echo 0 >keys/crew/count'
+	before=$(date -u +%FT%T.%NZ)
+	as_user bob 'n=0; until [ -e /home/ann/done ]; do echo $((n += 1)) >keys/crew/count; sleep 0.1; done
+		[ "$(cat keys/crew/count)" = $n ]' &
+	writer=$!
+	eventually as_user ann '[ "$(cat keys/crew/count)" -gt 0 ]'
+	as_user ann "cd keys/crew; rm -r papers; tally history ./papers/GPL-3 | grep ann@ops1
+		tally revert . --since $before --author ann --yes
+		diff -r /usr/share/common-licenses papers; chmod 755 ~; touch ~/done"
+	wait "$writer" || fail "the revert has disturbed the other user"
 }
 
 # No mount, job or service is restarted.
