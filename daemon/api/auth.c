@@ -524,7 +524,8 @@ static int become_key_owner(struct request *r)
 	c->gid = c->caller.gid = c->key_gid;
 	c->caller.groups = tally_bytes(NULL, 0);
 	c->caller.flags = CMD_CALLER_UNPRIVILEGED | CMD_CALLER_CHECK_MODES |
-			  CMD_CALLER_OWNS_PARENTS | CMD_CALLER_FOREIGN;
+			  CMD_CALLER_OWNS_PARENTS | CMD_CALLER_FOREIGN |
+			  CMD_CALLER_KEY_OWNER;
 	/* It may create its own prefix, but no other name in a top directory.
 	 * Remote mounts show that as closed, and root's programs trust it. */
 	if (c->caller.prefix.len)

@@ -266,8 +266,8 @@ int tally_credentials_open(const char *sources, const char *key_file,
 void tally_credentials_close(struct tally_credentials *c); /* may be NULL */
 /* Get a credential that has not expired; the caller frees *out. Returns 0,
  * TALLY_EINTR, TALLY_EACCES if no mount gives this user one, or TALLY_ECONN if
- * none has responded by the deadline, or has reached a node by retry_until_ns.
- */
+ * none has responded by the deadline, or has reached a node by the time
+ * retry_until_ns. */
 int tally_credentials_get(struct tally_credentials *c,
     const struct tally_wait *w, tally_nsec retry_until_ns, char **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -22,7 +22,7 @@ APP, GUEST, BACKUP_GROUP = 1234, 65534, 4242  # fusermount3 needs a user with a 
 # No header may widen the rights of a key.
 CLAIMS = [{}, {"X_Tally_Caller": "0:0", "X_Tally_Modes": "checked"}, {"X_Tally_Owner": "0:0"},
           {"X_Tally_Caller": f"{APP}:0:0", "X_Tally_Modes": "checked"},
-          {"X_Tally_Caller": "7:0:0", "X_Tally_Key_Holder": 7}]
+          {"X_Tally_User": f"{APP}:app"}, {"X_Tally_Caller": "7:0:0", "X_Tally_Key_Holder": 7}]
 
 
 def new_backup_key(sandbox):
@@ -304,9 +304,11 @@ def test_a_file_of_root_cannot_be_linked_or_brought_back(sandbox, site):
     host.tally("mkdir", "home")
     host.node.tally("set", "home/hook", "x")
     assert host.is_refused("ln keys/home/hook keys/home/link")
-    revision = host.api.post("delete", {"key": "home/hook"})["revision"]
-    assert host.tally("revert", str(revision), "--yes", status=None).status
-    assert host.mount.stored("keys", "home/hook") is None
+    for claim in CLAIMS[:-1]:
+        host.node.tally("set", "home/hook", "x")
+        revision = host.api.post("delete", {"key": "home/hook"}, **claim)["revision"]
+        assert host.tally("revert", str(revision), "--yes", status=None).status, claim
+        assert host.mount.stored("keys", "home/hook") is None
 
 
 def test_a_directory_cannot_lose_its_owner(site):

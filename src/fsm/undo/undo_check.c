@@ -362,7 +362,8 @@ static int is_own_removal(struct undo_plan *p, const struct undo_item *i,
 	int err;
 
 	*out = false;
-	if (p->op.type != CMD_REVERT)
+	if (p->op.type != CMD_REVERT ||
+	    p->op.caller.flags & CMD_CALLER_KEY_OWNER)
 		return 0;
 	err = history_index_get(p->txn, i->key, &x);
 	if (!err)

@@ -13,7 +13,8 @@
  * TCP client has reached.
  *
  * A change that was made with an API key belongs to that key. A claim only
- * divides an author's changes, and must never decide what a caller may do.
+ * divides an author's changes. It must never let a caller do more than the key
+ * could have done.
  * The functions are pure, so the state machine may call them.
  */
 #ifndef TALLY_WIRE_API_HISTORY_AUTHOR_H

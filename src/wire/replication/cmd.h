@@ -108,7 +108,10 @@ enum cmd_caller_flags {
 	/* Names its target by inode number alone, as for an open file. Modes
 	 * that the caller could change anyway do not restrict it. */
 	CMD_CALLER_HAS_OPEN = 1 << 6,
-	CMD_CALLER_ALL = (1 << 7) - 1,
+	/* An API key with an owner, which never produces an entry of another
+	 * user, not even by a revert. */
+	CMD_CALLER_KEY_OWNER = 1 << 7,
+	CMD_CALLER_ALL = (1 << 8) - 1,
 };
 
 /* The user on whose behalf a command runs. All zero is root. */

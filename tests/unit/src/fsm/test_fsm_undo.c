@@ -659,7 +659,7 @@ START_TEST(a_user_reverts_only_what_the_modes_allow)
 	    .gid = USER,
 	    .flags = CMD_CALLER_UNPRIVILEGED | CMD_CALLER_CHECK_MODES |
 		     CMD_CALLER_OWNS_PARENTS};
-	uint64_t hidden, foreign, deleted, locked_out, moved;
+	uint64_t hidden, foreign, deleted, own_deletion, locked_out, moved;
 
 	with_mode(CMD_MKDIR, "d", 0777);
 	hidden = set("d/secret", "1");
@@ -667,9 +667,11 @@ START_TEST(a_user_reverts_only_what_the_modes_allow)
 	set("d/root", "1");
 	foreign = set("d/root", "2");
 	set("d/gone", "1");
+	deleted = run(tfsm_op(CMD_DELETE, "d/gone"));
+	set("d/back", "1");
 	set("d/from", "1");
 	caller = user;
-	deleted = run(tfsm_op(CMD_DELETE, "d/gone"));
+	own_deletion = run(tfsm_op(CMD_DELETE, "d/back"));
 	moved = run(tfsm_op_rename("d/from", "d/to"));
 	set("d/own", "1");
 	locked_out = with_mode(CMD_SETATTR, "d/own", 0200);
@@ -678,6 +680,7 @@ START_TEST(a_user_reverts_only_what_the_modes_allow)
 	ck_assert_uint_eq(revert("d", hidden, 0, UNDO_FORCE), UNDO_NO_MATCH);
 	must_conflict(revert("", foreign, 0, UNDO_FORCE), UNDO_DENIED);
 	must_conflict(revert("", deleted, 0, UNDO_FORCE), UNDO_DENIED);
+	ck_assert(!revert("", own_deletion, 0, UNDO_REFUSE));
 	ck_assert_uint_eq(restore("d", moved), UNDO_INVALID);
 	ck_assert(!revert("", moved, locked_out, UNDO_REFUSE));
 	ck_assert(tfsm_has(&f, "d/from", "1") && mode_of("d/own") == 0644);
