@@ -126,6 +126,7 @@ struct http_conn {
 	uint64_t context[HTTP_CONTEXT_MAX / sizeof(uint64_t)];
 	struct share *share;   /* NULL without has_shares */
 	size_t charged;        /* buffer bytes counted in it */
+	bool is_guest;         /* as for share_admits */
 	struct list anonymous; /* server->anonymous, or unlinked */
 	uint64_t anonymous_ms; /* loop time at which it joined that list */
 	struct list handshake; /* a queue of handshake.c, or unlinked */

@@ -163,7 +163,10 @@ int http_req_identify(
 	unsigned capacity, anonymous;
 	struct share *share;
 
-	if (!c || !c->share || share_is(c->share, name))
+	if (!c || !c->share)
+		return 0;
+	c->is_guest = is_guest;
+	if (share_is(c->share, name))
 		return 0;
 	/* Anonymous connections give way, so they do not reduce the shares. */
 	anonymous = c->server->n_anonymous[0] + c->server->n_anonymous[1];
@@ -215,8 +218,8 @@ bool http_limits_fit(struct http_conn *c, size_t len)
 {
 	if (!c->share || len <= HTTP_RECYCLE_MAX)
 		return true;
-	if (!share_admits(
-		c->share, false, SHARE_BUFFER_BYTES, len, BUFFER_BYTES_MAX))
+	if (!share_admits(c->share, c->is_guest, SHARE_BUFFER_BYTES, len,
+		BUFFER_BYTES_MAX))
 		return false;
 	/* Other connections may be served before this one is recounted. */
 	c->charged += len;
@@ -232,7 +235,7 @@ void http_limits_enforce(struct http_conn *c)
 	if (share_is_exempt(c->share))
 		return;
 	if (!share_admits(
-		c->share, false, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
+		c->share, c->is_guest, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
 		http_conn_close(c);
 }
 
@@ -244,8 +247,8 @@ int http_limits_charge_body(struct http_req *req)
 		return 0;
 	if (!req->share)
 		req->share = share_ref(req->conn->share);
-	if (!share_admits(
-		req->share, false, SHARE_BUFFER_BYTES, more, BUFFER_BYTES_MAX))
+	if (!share_admits(req->share, req->conn->is_guest, SHARE_BUFFER_BYTES,
+		more, BUFFER_BYTES_MAX))
 		return TALLY_EBUSY;
 	share_add(req->share, SHARE_BUFFER_BYTES, (int64_t)more);
 	req->charged += more;

@@ -24,8 +24,8 @@ static const struct {
     [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
 	"wait for the holder (`tally lock list`), or have the job lock a name elsewhere"},
     [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
-	"you need write access to it and its directory, and only its owner or the user who removed it can bring it back; "
-	"ask one of them or root, or take a copy with `tally cp --at`"},
+	"you need write access to it and its directory, and can bring back another user's entry only under the name that you removed; "
+	"ask its owner or root, or take a copy with `tally cp --at`"},
     [UNDO_UNRETAINED] = {"not_retained",
 	"has an expired version that the history does not retain",
 	"restore it from a backup"},
@@ -196,7 +196,8 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 	case UNDO_HIDDEN:
 		return tally_fail(msg, TALLY_EACCES,
 		    "permission denied: "
-		    "a selected revision or rename has also changed entries that you may not read");
+		    "the selection has also changed entries that you may not read; "
+		    "ask their owner or root, or revert the rest with a path and --skip-conflicts");
 	case UNDO_TOO_LARGE:
 		return tally_fail(msg, TALLY_ETOOBIG,
 		    "the selection exceeds the limits for one atomic change (%d changes, or fewer if modes apply; 192 MiB); "

@@ -5,8 +5,8 @@
  * that directory is in the store (TALLY_MOUNT_PATH). The rest is appended, so
  * the entry itself need not exist. Other names touch no file system.
  *
- * As for a local destination, no link is followed that another user could have
- * put there. The walk holds each directory open, so none can be exchanged. */
+ * Root follows no link that another user could have put there. The walk holds
+ * each directory open, so none can be exchanged. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -43,6 +44,21 @@ static int append(char path[PATH_MAX], struct tally_bytes name)
 
 static int walk_path(struct walk *w, const char *path, bool follows);
 
+/* An ordinary user also follows a colleague's link, as the shell does, unless
+ * the mount has nosymfollow or the directory is sticky. */
+static bool may_follow(int dir_fd, int link_fd)
+{
+	enum { NO_SYMFOLLOW = 0x2000 }; /* ST_NOSYMFOLLOW of statfs(2) */
+	struct statvfs fs;
+	struct stat dir;
+
+	if (tally_file_may_follow(dir_fd, link_fd))
+		return true;
+	if (!geteuid() || fstat(dir_fd, &dir) || fstatvfs(dir_fd, &fs))
+		return false;
+	return !(dir.st_mode & S_ISVTX) && !(fs.f_flag & NO_SYMFOLLOW);
+}
+
 /* The link may be dangling, since its target is what was removed. */
 static int walk_link(struct walk *w, int link_fd)
 {
@@ -50,7 +66,7 @@ static int walk_link(struct walk *w, int link_fd)
 
 	if (++w->links > TALLY_FILE_LINKS_MAX)
 		return ELOOP;
-	if (!tally_file_may_follow(w->dir_fd, link_fd))
+	if (!may_follow(w->dir_fd, link_fd))
 		return EPERM;
 	if (readlinkat(link_fd, "", target, sizeof(target) - 1) < 0)
 		return errno;

@@ -2,6 +2,7 @@
 """The ordinary users of an operations host: credentials from its mount, authors, and the holders
 of locks. The host is set up as by tallyfs-setup, with a key that only root can read."""
 import base64
+import contextlib
 import itertools
 import json
 import mmap
@@ -218,9 +219,27 @@ def test_a_user_undoes_her_mistake_in_a_colleagues_files(host, sandbox, space, m
     assert host.shell(BOB, show).out.split()[:-4] == before.split()[:-4]
 
 
+def test_a_colleagues_file_returns_under_its_last_name(host, space):
+    top = f"{space}/team/{next(numbers)}"
+    host.shell(BOB, f"mkdir {top}; echo 1 >{top}/f; sync .")
+    revision = host.node.api.get("/status")["revision"]
+    result = host.shell(ANN, f"""cd {top}; sed -i.bak s/1/2/ f; rm f.bak; sync .
+        tally revert . --since {revision} --yes || tally revert ./f.bak --yes >&2
+        mv f.bak f; stat -c %U:%n *; cat f""")
+    assert "under the name" in result.err and result.out == f"{BOB}:f\n1\n"
+
+
+UNDO = "sync .; tally revert ./d/f --yes"
+
+
 @pytest.mark.parametrize("steps", [
     [(BOB, "rm d/f")], [(ANN, "echo 2 >d/f"), (BOB, "rm d/f")],
     [(ANN, "mv d/f d/moved"), (BOB, "rm d/moved")],
+    # A removal is undone once, and yields no second copy.
+    [(ANN, f"rm d/f; {UNDO}"), (BOB, "echo 2 >d/f; rm d/f")],
+    [(ANN, f"rm d/f; {UNDO}; mv d/f d/copy")], [(ANN, f"rm d/f; {UNDO}; mv d e; mkdir d")],
+    [(ANN, "rm d/f"), (BOB, "echo 2 >d/f; rm d/f")],
+    [(ANN, "ln d/f d/copy"), (None, None), (ANN, "rm d/f")],
     # Her own file must not return into a directory that has been closed to her.
     [(ANN, "echo 1 >d/own; rm d/f"), (None, None), (ANN, "rm d/own"), (BOB, "chmod 755 d"),
      (ANN, "rmdir d")]], ids=str)
@@ -232,21 +251,35 @@ def test_a_user_brings_back_nothing_that_she_could_not_have_kept(host, steps):
             host.shell(user, f"cd {top}; {script}; sync .")
         else:
             revision = host.node.api.get("/status")["revision"]
-    for author in "", f"--author {ANN}":
-        host.shell(ANN, f"tally revert ./{top} --since {revision} {author} --force --yes", status=None)
+    for selection in f"--since {revision}", f"--since {revision} --author {ANN}", revision + 1:
+        path = "" if selection == revision + 1 else f"./{top}"
+        host.shell(ANN, f"tally revert {path} {selection} --force --yes", status=None)
         assert not {"f", "own"} & set(host.shell(BOB, f"sync .; ls {top}/d || :").out.split())
 
 
 @pytest.mark.parametrize("link", [":", "ln f g"])
-@pytest.mark.parametrize("mistake", ["rm f", "mv f moved"])
+@pytest.mark.parametrize("mistake", ["rm f; echo hers >f", "mv f moved; echo hers >f",
+                                     "mv -f open f", "mv f moved; mv open f"])
 def test_open_file_does_not_become_a_colleagues(host, space, mistake, link):
     top = f"{space}/team/{next(numbers)}"
-    host.shell(BOB, f"mkdir {top}; (umask 022; echo his >{top}/f); sync .")
+    host.shell(BOB, f"mkdir {top}; cd {top}; (umask 022; echo his >f); echo 1 >open; sync .")
     revision = host.node.api.get("/status")["revision"]
-    host.shell(ANN, f"""cd {top}; {mistake}; echo hers >f; {link}; exec 3>>f
+    host.shell(ANN, f"""cd {top}; {mistake}; {link}; exec 3>>f
         tally revert . --since {revision} --yes; echo forged >&3 || :""", status=None)
-    result = host.shell(BOB, f"sync .; stat -c %U {top}/f; cat {top}/f").out
-    assert result == f"{BOB}\nhis\n" or (link != ":" and result.startswith(ANN))
+    result = host.shell(BOB, f"sync .; stat -c %U:%a {top}/f; cat {top}/f").out
+    assert result == f"{BOB}:644\nhis\n" or (link != ":" and ":664" in result)
+
+
+@pytest.mark.parametrize("selection", ["", "--since 1", f"--since 1 --author {ANN}"])
+@pytest.mark.parametrize("name", ["a", "m", "z"])
+def test_a_revert_does_not_omit_her_own_changes_silently(host, name, selection):
+    top = f"keys/team/{next(numbers)}"
+    host.shell(BOB, f"mkdir -p {top}; cd {top}; echo 1 | tee f x; (umask 077; echo 1 >{name}); sync .")
+    selection = selection.replace("1", str(host.node.api.get("/status")["revision"]))
+    host.shell(ANN, f"rm -f {top}/*; rmdir {top}; sync .")
+    revert = f"tally revert ./{top} {selection} --yes"
+    assert "--skip-conflicts" in host.shell(ANN, revert, status=(1, 2, 3, 4, 5)).err
+    assert host.shell(ANN, f"{revert} --skip-conflicts >&2; ls {top}").out == "f\nx\n"
 
 
 # --- Authors
@@ -408,9 +441,17 @@ def test_credential_cannot_lock_out_the_mount(small_host):
             pipe.sendall(request * 100)
             responses = b""
             while responses.count(b"}") < 100:
-                responses += pipe.recv(1 << 16)
+                responses += pipe.recv(1 << 16) or pytest.fail("the node has closed the connection")
     assert b"TALLY_ENOLOCK" in responses
-    host.shell("root", "flock keys/team/lock cp /bin/sh blobs/team/copy; tally lock team/lock -- true")
+    for _ in range(64):
+        with contextlib.suppress(OSError):
+            host.sandbox.enter_context(client.connect()).sendall(
+                client.encode("POST", "set?key=team/a", bytes(3900000), Content_Length=4000000))
+    wait_for(lambda: host.node.metric('tally_tenant_refusals_total{resource="buffer_bytes"}'),
+             "a request body to be refused")
+    assert host.node.metric('tally_tenant_held{tenant="default",resource="buffer_bytes"}') < 100 << 20
+    host.shell("root", """flock keys/team/lock head -c 9000000 /dev/urandom >blobs/team/large
+        tally lock team/lock -- true""")
 
 
 @pytest.mark.parametrize("verb", ["revoke", "disable"])

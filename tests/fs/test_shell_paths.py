@@ -131,6 +131,13 @@ def test_another_users_link_is_not_followed(host, sandbox, uid):
     sandbox.dir.chmod(0o1777)
     shell(host, "mkdir -m 700 private; printf 1 >private/f; sync .", path, uid)
     shell(host, f"ln -s private trap; ln -s {path}/private {sandbox.dir}/trap; sync .", path)
+    if uid:  # like the kernel, and so like the user's other programs
+        assert shell(host, "tally get ./trap/f", path, uid).out == "1"
+        strict = sandbox.dir / "strict"
+        strict.mkdir()
+        run("mount", "--bind", "-o", "nosymfollow", path, strict)
+        sandbox.callback(run, "umount", strict)
+        path = strict
     for trap in "./trap", f"{sandbox.dir}/trap":
         for command in f"get {trap}/f", f"set {trap}/f 2", f"chmod 777 {trap}/", f"rm -r {trap}/ --yes":
             assert "another user could" in shell(host, f"tally {command}", path, uid, status=2).err
@@ -182,6 +189,7 @@ lib, t = c.CDLL(os.environ["HOME"] + "/libtally.so.0.0.0"), c.c_void_p()
 sys.exit(lib.tally_client_open(None, None, c.byref(t)) or
          lib.tally_client_set(t, sys.argv[1].encode(), b"1", 1, 0, None))"""
 PYTHON = f"{sys.executable} -Sc"
+IS_SANITIZED = os.environ.get("enable_sanitizers", "no") != "no"
 # Each creates the file $n/a/b/f, whose key is $k. $f is a local directory with such a file.
 CREATORS = {
     "keys": ["tally set $n/a/b/f 1", "tally bump $n/a/b/f", "tally append $n/a/b/f 1",
@@ -213,6 +221,8 @@ def test_every_client_creates_what_the_mount_would(host, sandbox, uid, on_socket
     expected = create("keys", "mkdir -p $M$n/a/b $f/a/b; touch $M$n/a/b/f $f/a/b/f")
     for space, scripts in CREATORS.items():
         for script in scripts:
+            if IS_SANITIZED and LIBTALLY in script:
+                continue  # Python cannot load it
             if not (uid == 0 and "import $f" in script):  # root imports the owners too
                 assert create(space, script) == expected, script
 

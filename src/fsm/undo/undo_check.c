@@ -109,6 +109,18 @@ int undo_may_see(
 	return granted(err, out);
 }
 
+bool undo_is_by_caller(
+    const struct undo_plan *p, const struct history_change *c)
+{
+	const struct history_claim claim = history_author_claim(&c->author);
+
+	if (history_is_expiry(c))
+		return false;
+	if (!c->author.key_id.len)
+		return c->author.uid == p->op.caller.uid;
+	return claim.is_set && claim.uid == p->op.caller.uid;
+}
+
 int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out)
 {
 	const struct cmd_caller *caller = &p->op.caller;
@@ -339,21 +351,10 @@ static int check_moved_dirs(struct undo_plan *p, const struct undo_item *i)
 	return err || !dir ? err : check_moved_dir(p, dir);
 }
 
-static bool is_by_caller(
-    const struct undo_plan *p, const struct history_change *c)
-{
-	const struct history_claim claim = history_author_claim(&c->author);
-
-	if (history_is_expiry(c))
-		return false;
-	if (!c->author.key_id.len)
-		return c->author.uid == p->op.caller.uid;
-	return claim.is_set && claim.uid == p->op.caller.uid;
-}
-
 /* Check whether the caller has removed or replaced the wanted entry of i, and
- * no other user had changed it since its target. The caller could have renamed
- * it instead, and so gains nothing by bringing it back with its owner. */
+ * has made every later change of its path, none of them by a revert. The caller
+ * could have renamed it instead, and so gains nothing by bringing it back once
+ * with its owner. */
 static int is_own_removal(struct undo_plan *p, const struct undo_item *i,
     const struct entry *wanted, bool *out)
 {
@@ -365,18 +366,22 @@ static int is_own_removal(struct undo_plan *p, const struct undo_item *i,
 	if (p->op.type != CMD_REVERT ||
 	    p->op.caller.flags & CMD_CALLER_KEY_OWNER)
 		return 0;
+	/* It may still exist under another name. */
+	if (i->flags & UNDO_LINKED)
+		return 0;
 	err = history_index_get(p->txn, i->key, &x);
 	if (!err)
 		err = history_index_find(
 		    &x, (struct history_id){i->target + 1, 0});
 	for (; !err && !(err = history_index_change(&x, &c));
 	     err = history_index_next(&x)) {
-		if (c.image == HISTORY_ABSENT || c.before.ino != wanted->ino)
-			break;
+		const bool is_renamed =
+		    history_has_moved(&c) && c.before.ino == wanted->ino;
+
 		if (c.kind == HISTORY_TOUCH)
 			continue;
-		/* After a rename, another user may have removed it. */
-		*out = is_by_caller(p, &c) && !history_has_moved(&c);
+		*out = undo_is_by_caller(p, &c) && c.command != CMD_REVERT &&
+		       !is_renamed;
 		if (!*out)
 			break;
 	}
@@ -412,6 +417,15 @@ static int check_owner(
 	return a.mode & S_ISGID && a.gid == wanted->gid ? 0 : TALLY_EPERM;
 }
 
+bool undo_may_reown(const struct undo_plan *p, const struct entry *cur,
+    const struct entry *wanted)
+{
+	if (cur->uid != wanted->uid)
+		return false;
+	return cur->uid == p->op.caller.uid ||
+	       (cur->mode == wanted->mode && cur->gid == wanted->gid);
+}
+
 /* Check that the caller could turn cur into wanted with write and setattr. */
 static int check_in_place(struct undo_plan *p, const struct undo_item *i,
     const struct entry *cur, const struct entry *wanted)
@@ -425,10 +439,7 @@ static int check_in_place(struct undo_plan *p, const struct undo_item *i,
 			    cur->expires_at_ms != wanted->expires_at_ms;
 	int err;
 
-	/* The rules of chown(2) and chmod(2). */
-	if (cur->uid != wanted->uid)
-		return TALLY_EPERM;
-	if (!is_owner && (cur->mode != wanted->mode || cur->gid != wanted->gid))
+	if (!undo_may_reown(p, cur, wanted))
 		return TALLY_EPERM;
 	if (cur->gid != wanted->gid &&
 	    !cmd_caller_in_group(caller, wanted->gid))
@@ -442,7 +453,7 @@ static int check_in_place(struct undo_plan *p, const struct undo_item *i,
 }
 
 /* Return true if the right to remove and create the name can suffice for i. */
-static bool is_replaceable(const struct undo_item *i,
+static bool is_replaceable(const struct undo_plan *p, const struct undo_item *i,
     const struct fsm_entry *cur, const struct entry *wanted)
 {
 	/* A new directory would not have the entries of the old one. */
@@ -451,7 +462,7 @@ static bool is_replaceable(const struct undo_item *i,
 	if (!wanted || !undo_is_in_place(i))
 		return true;
 	/* An inode with several names cannot be UNDO_REOWNED. */
-	if (cur->e.uid != wanted->uid)
+	if (!undo_may_reown(p, &cur->e, wanted))
 		return false;
 	/* A file that was modified in place needs the right to do that. */
 	return cur->e.ino != wanted->ino;
@@ -469,7 +480,7 @@ static int check_modes(struct undo_plan *p, const struct undo_item *i,
 	if (undo_is_in_place(i))
 		err = check_in_place(p, i, &cur->e, wanted);
 	/* The caller may also be able to replace a file. */
-	if (!err || fsm_is_local(err) || !is_replaceable(i, cur, wanted))
+	if (!err || fsm_is_local(err) || !is_replaceable(p, i, cur, wanted))
 		return err;
 	if (!(i->flags & UNDO_SELECTED) && !wanted)
 		return 0; /* an automatic directory */

@@ -227,7 +227,8 @@ static bool is_reowned(const struct undo_plan *p, const struct undo_item *i,
 		return false;
 	if (i->flags & UNDO_LINKED || i->kind_now == TALLY_KIND_DIR)
 		return false;
-	return i->kind_now && cur->uid != wanted->uid;
+	return i->kind_now && cur->ino != wanted->ino &&
+	       !undo_may_reown(p, cur, wanted);
 }
 
 /* cur is zero, or wanted NULL, if that state has no entry. */

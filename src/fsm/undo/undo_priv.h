@@ -31,9 +31,9 @@ enum undo_flags {
 	/* Set by the comparison if the entry or its target has
 	 * several names. */
 	UNDO_LINKED = 1 << 13,
-	/* Set by the comparison if an ordinary user gives any other file a new
-	 * owner. It is replaced, or the user could write to it through a
-	 * descriptor that is still open. */
+	/* Set by the comparison if any other file takes the place of one that
+	 * undo_may_reown denies. It gets a new inode, or the user could write
+	 * to it through a descriptor that is still open. */
 	UNDO_REOWNED = 1 << 14,
 };
 
@@ -133,10 +133,17 @@ int undo_tree_target(
 
 /* --- undo_check.c */
 
+/* Return true if chown(2) and chmod(2) would let the caller's user give cur the
+ * owner and mode of wanted, and some other group if that differs. */
+bool undo_may_reown(const struct undo_plan *p, const struct entry *cur,
+    const struct entry *wanted);
 /* Check whether the caller may know of a change. */
 int undo_may_see(
     struct undo_plan *p, const struct history_change *change, bool *out);
-/* Likewise for the path of a gap. */
+/* Return true if the caller's user has made a change, or is claimed to have. */
+bool undo_is_by_caller(
+    const struct undo_plan *p, const struct history_change *c);
+/* Like undo_may_see, for the path of a gap. */
 int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out);
 /* Check whether a change is the half of a rename that concerns the temporary
  * file of an editor, which saved the file that a revert names. */

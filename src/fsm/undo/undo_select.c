@@ -197,6 +197,22 @@ static int check_transient(
 	return *out || err == TALLY_ERANGE ? 0 : err;
 }
 
+/* Return true if a revert may pass over a change that its caller cannot see. */
+static bool may_omit(const struct undo_plan *p, const struct history_change *c)
+{
+	const struct cmd *op = &p->op;
+
+	/* Without filters, a revision is undone as a whole. */
+	if (op->undo.ranges.len && !op->key.len && !op->undo.author.len)
+		return false;
+	if (!(op->caller.flags & CMD_CALLER_CHECK_MODES) ||
+	    !tally_bytes_starts(c->path, op->caller.prefix) ||
+	    c->id.revision <= p->hidden_until)
+		return true;
+	/* A user who has removed a private file expects it to return. */
+	return op->undo.policy == UNDO_SKIP || !undo_is_by_caller(p, c);
+}
+
 static int on_revert_change(struct selection *s, const struct history_change *c)
 {
 	const struct cmd *op = &s->plan->op;
@@ -212,12 +228,9 @@ static int on_revert_change(struct selection *s, const struct history_change *c)
 	err = undo_may_see(s->plan, c, &is_visible);
 	if (err)
 		return err;
-	/* Without filters, a revision is undone as a whole. */
 	if (!is_visible)
-		return op->undo.ranges.len && !op->key.len &&
-			       !op->undo.author.len
-			   ? undo_refuse(s->plan, UNDO_HIDDEN)
-			   : 0;
+		return may_omit(s->plan, c) ? 0
+					    : undo_refuse(s->plan, UNDO_HIDDEN);
 	if (is_move(c))
 		return mark_renames(s, c->id.revision);
 	return mark_change(s, c,

@@ -247,7 +247,7 @@ users() {
 	quietly run ops1 'apt-get install jq; groupadd crew; useradd -mG crew ann; useradd -mG crew bob
 		install -d -m 2775 -g crew /srv/tally/keys/crew /srv/tally/blobs/crew'
 	for user in ann bob; do
-		as_user $user 'find keys/crew blobs/crew -mindepth 1 -delete'
+		run ops1 'find /srv/tally/keys/crew /srv/tally/blobs/crew -mindepth 1 -delete'
 		quietly as_user $user "set -x; $script"
 	done
 
