@@ -251,13 +251,13 @@ users() {
 		quietly as_user $user "set -x; $script"
 	done
 
-	as_user bob 'cp -r /usr/share/common-licenses keys/crew/papers; echo 0 >keys/crew/count'
+	as_user bob 'cd keys/crew; cp -r --no-preserve=mode /usr/share/common-licenses papers; echo 0 >count'
 	before=$(date -u +%FT%T.%NZ)
 	as_user bob 'n=0; until [ -e /home/ann/done ]; do echo $((n += 1)) >keys/crew/count; sleep 0.1; done
 		[ "$(cat keys/crew/count)" = $n ]' &
 	writer=$!
 	eventually as_user ann '[ "$(cat keys/crew/count)" -gt 0 ]'
-	as_user ann "cd keys/crew; rm -r papers; tally history ./papers/GPL-3 | grep ann@ops1
+	as_user ann "cd keys/crew; rm -r papers; tally history ./papers/GPL-3 | grep -w ann@ops
 		tally revert . --since $before --author ann --yes
 		diff -r /usr/share/common-licenses papers; chmod 755 ~; touch ~/done"
 	wait "$writer" || fail "the revert has disturbed the other user"
