@@ -160,6 +160,7 @@ struct undo_plan {
 	 * check needs them, and the history takes several searches for one. */
 	struct tally_buf copies;
 	struct history_view views[2];
+	size_t later_changes; /* examined to find who has removed entries */
 };
 
 /* Plan op, which is a CMD_REVERT or a CMD_RESTORE, or else a CMD_RESTORE_COMMIT

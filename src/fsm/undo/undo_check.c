@@ -378,6 +378,10 @@ static int is_own_removal(struct undo_plan *p, const struct undo_item *i,
 		const bool is_renamed =
 		    history_has_moved(&c) && c.before.ino == wanted->ino;
 
+		if (++p->later_changes > UNDO_CHANGES_MAX) {
+			*out = false;
+			break;
+		}
 		if (c.kind == HISTORY_TOUCH)
 			continue;
 		*out = undo_is_by_caller(p, &c) && c.command != CMD_REVERT &&
