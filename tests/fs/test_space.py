@@ -350,7 +350,8 @@ def test_a_database_is_rolled_back_on_a_full_disk(sandbox, cluster, rows):
 def test_a_collection_counts_what_it_removes_beside_a_writer(sandbox, cluster):
     def write():
         for n in itertools.count():
-            node.api.expect(200, "PUT", f"blob/set?key=busy/{n}", os.urandom(10000))
+            # Unlike a bare request, a client repeats an upload that `tally gc` has overtaken.
+            node.tally("set", f"/blobs/busy/{n}", "-", input=random_text(10000))
             if is_collected.wait(0.1):
                 break
 
