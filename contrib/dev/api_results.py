@@ -52,7 +52,7 @@ SHAPES = {
         xattrs?: [{name: bytes, value}], revision?, version?, entries?, digest?: bytes, origin?: string, chunks?: bytes, fixed?: boolean}""",
     "LOCK": """{kind: flock|posix, type: shared|exclusive, granted, session, owner, pid, wait, fence?,
         age?: integer, user?: bytes, command?: bytes,
-        start?, end?, holder?: bytes, revoked?: boolean, space?, key?, ino?: string}""",
+        start?, end?, holder?: bytes, key_id?, revoked?: boolean, space?, key?, ino?: string}""",
     "MANIFEST": """{id, label, state: complete|corrupt|unreadable|'not encrypted', error?: string,
         incremental?, parent?, tenant?,
         encrypted?, timeline_id, created?, revision?, index?, term?, entries?, bytes?, size?, added_bytes?, data_hash?,

@@ -636,6 +636,7 @@ def test_stuck_lock_names_its_holder(host, sandbox, client, command):
     listed = wait_for(lambda: [lock for lock in json.loads(host.shell(BOB, "cat locks.json").out)["locks"]
                                if lock["key"] == name and lock["age"]], "the lock to age")[0]
     assert listed["holder"].startswith(f"{os.uname().nodename}:")
+    assert listed["key_id"] == host.key_id
     assert listed["user"] == ANN and listed["command"].startswith(command)
     row = host.shell(BOB, f"tally lock list '{name}'").out.splitlines()[1]
     assert re.search(rf" {re.escape(listed['holder'])} +{ANN} +{listed['command']} +[-\d]+ +\d+s ", row)

@@ -40,6 +40,17 @@ def test_a_lock_has_one_holder(api):
         api.expect(410, "POST", "lock/renew", {"session": s["session"]}, has="TALLY_ESESSION")
 
 
+def test_a_listing_names_the_api_key_of_each_holder(node):
+    first, second = (node.api.post("admin/api/create", {"key_name": name}) for name in "ab")
+    with Client(node.url(), key=first["key"]) as api:
+        acquire(api, 200, "direct", ttl=300)
+        acquire(api, 200, "opened", session=api.post("lock/open", {"ttl": 300})["session"])
+    acquire(node.api, 200, "socket", ttl=300)
+    with Client(node.url(), key=second["key"]) as api:
+        assert {x["key"]: x.get("key_id") for x in api.get("locks")["locks"]} == {
+            "direct": first["id"], "opened": first["id"], "socket": None}
+
+
 def test_a_waiter_is_granted_the_lock(shared_node, api):
     a = acquire(api, 200, "l/w", ttl=60)
     s = api.post("lock/open", {"ttl": 60, "name": "second"})

@@ -5,6 +5,7 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include <inttypes.h>
 #include <sys/param.h>
 
 #include "daemon/api/read_barrier.h"
@@ -363,6 +364,8 @@ static void put_lock_with_ino(struct json_writer *out, enum lock_kind kind,
 static void put_holder(struct json_writer *out, const struct lock_session *s)
 {
 	json_bytes(out, "holder", s->name);
+	if (s->key_id)
+		json_strf(out, "key_id", "%016" PRIx64, s->key_id);
 	if (s->is_revoked)
 		json_bool(out, "revoked", true);
 }

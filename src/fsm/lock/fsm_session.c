@@ -9,6 +9,8 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "wire/record/api_key.h"
+
 int fsm_record_put(struct fsm_ctx *c, enum store_db db, struct tally_bytes key,
     struct tally_bytes value)
 {
@@ -162,6 +164,8 @@ int fsm_session_new(
 		return err;
 	s.id = fsm_fence(c);
 	s.tenant = c->tenant.id;
+	if (c->caller.key_id.len == APIKEY_ID_LEN)
+		s.key_id = get_be64(c->caller.key_id.p);
 	*out_id = s.id;
 	err = session_write(c, &s);
 	if (!err)

@@ -541,7 +541,8 @@ OP(lock_list,
     .help = "list the tenant's lock holders and waiters",
     .details = "Each lock also has the members ino, holder, space and key. "
         "The last two are absent if the file has been deleted. "
-        "Our clients begin holder with the name of their host and a colon.",
+        "Our clients begin holder with the name of their host and a colon. "
+        "key_id is the ID of the API key that opened the holder's session, if one did.",
     .result = "{locks: [LOCK], more}")
 
 #include "wire/api/op_table_blob.h"

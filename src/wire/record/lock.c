@@ -80,6 +80,7 @@ void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 	tally_buf_le64(out, s->grants);
 	tally_buf_le64(out, s->changes);
 	tally_buf_le64(out, s->abandoned);
+	tally_buf_le64(out, s->key_id);
 	tally_buf_u8(out, s->is_revoked);
 	tally_buf_le16(out, (uint16_t)s->name.len);
 	tally_buf_put(out, s->name.p, s->name.len);
@@ -104,6 +105,7 @@ int lock_session_decode(
 	out->grants = rd_le64(&r);
 	out->changes = rd_le64(&r);
 	out->abandoned = rd_le64(&r);
+	out->key_id = rd_le64(&r);
 	out->is_revoked = lock_read_bool(&r);
 	out->name = rd_bytes(&r, rd_le16(&r));
 	if (r.bad || r.left || out->name.len > LOCK_NAME_MAX)

@@ -46,6 +46,7 @@ struct lock_session {
 	 * lower one may be one that was given up on, and must not reach a later
 	 * holder. */
 	uint64_t abandoned;
+	uint64_t key_id; /* of the API key that opened it, as be64; or 0 */
 	struct tally_bytes name; /* a label for display */
 	/* It can neither be renewed nor pass a fence. Its locks block others
 	 * until it is closed or expires, so the holder has time to stop. */

@@ -32,6 +32,7 @@ START_TEST(a_session_is_as_documented)
 	    .grants = 0x6162636465666768,
 	    .changes = 0x7172737475767778,
 	    .abandoned = 0x8182838485868788,
+	    .key_id = 0x9192939495969798,
 	    .name = tally_bytes_str("host /mnt")};
 	uint8_t key[LOCK_SESSION_KEY_LEN];
 	struct tally_bytes k = lock_session_key(key, s.id);
@@ -49,6 +50,7 @@ START_TEST(a_session_is_as_documented)
 	ck_assert_uint_eq(d.grants, s.grants);
 	ck_assert_uint_eq(d.changes, s.changes);
 	ck_assert_uint_eq(d.abandoned, s.abandoned);
+	ck_assert_uint_eq(d.key_id, s.key_id);
 	ck_assert(tally_bytes_eq(d.name, s.name));
 	for (size_t n = 0; n < b.len; n++)
 		ck_assert_int_eq(
