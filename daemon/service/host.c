@@ -302,8 +302,7 @@ void host_connect(struct host *h, const struct host_parts *parts)
 
 	h->parts = *parts;
 	host_set_draining(h, h->is_draining);
-	m->routing = routing_new(h->http, parts->node, parts->apply,
-	    parts->cluster, store_cluster_id(h->opts.store));
+	m->routing = routing_new(h);
 	(void)uv_timer_start(&m->tick, on_tick, 0, HOST_TICK_MS);
 	host_on_progress(h); /* results may already be waiting */
 }

@@ -20,6 +20,8 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "wire/api/op.h"
+#include "daemon/cluster/cluster.h"
+#include "daemon/http/http.h"
 #include "daemon/util/disk_watch.h"
 
 enum {
@@ -28,6 +30,7 @@ enum {
 };
 
 struct routing {
+	struct host *host;
 	struct http_server *http;
 	struct node *node;
 	struct apply *apply;
@@ -142,6 +145,26 @@ static bool routing_is_repeatable(const struct http_req *req)
 		   routing_kind(req) == OP_WRITE);
 }
 
+/* Report whether this cluster was recovered or restored from the one that has
+ * this hexadecimal id. A node that joins receives the ancestry with a snapshot,
+ * so it cannot be read once at startup. */
+static bool routing_descends_from(struct routing *r, struct tally_bytes id)
+{
+	char hex[sizeof(r->cluster_id)];
+	struct store_ancestry a;
+	struct store_txn *t;
+
+	if (host_snapshot_latest(r->host, &t) || store_get_ancestry(t, &a))
+		return false;
+	for (size_t i = 0; i < a.count; i++) {
+		(void)sodium_bin2hex(
+		    hex, sizeof(hex), a.items[i], MSG_CLUSTER_LEN);
+		if (tally_bytes_eq(id, tally_bytes_str(hex)))
+			return true;
+	}
+	return false;
+}
+
 static bool on_filter(struct http_req *req, void *arg)
 {
 	struct routing *r = arg;
@@ -152,8 +175,11 @@ static bool on_filter(struct http_req *req, void *arg)
 	routing_check_caught_up(r);
 	if (cluster.p &&
 	    !tally_bytes_eq(cluster, tally_bytes_str(r->cluster_id)))
-		return routing_refuse(
-		    req, "this node belongs to a different cluster", NULL);
+		return routing_refuse(req,
+		    "this node belongs to a different cluster",
+		    routing_descends_from(r, cluster)
+			? "X-Tally-Descendant: 1\r\n"
+			: NULL);
 	if (may_refuse && r->unhealthy)
 		return routing_refuse(req, r->unhealthy, NULL);
 	if (may_refuse && !cluster.p && routing_is_isolated(r))
@@ -193,21 +219,21 @@ void routing_tick(struct routing *r)
 	}
 }
 
-struct routing *routing_new(struct http_server *http, struct node *node,
-    struct apply *apply, struct cluster *cluster, const uint8_t *cluster_id)
+struct routing *routing_new(struct host *h)
 {
 	struct routing *r = tally_new(struct routing);
 
-	*r = (struct routing){.http = http,
-	    .node = node,
-	    .apply = apply,
-	    .cluster = cluster,
-	    .node_id = node_view(node).id,
+	*r = (struct routing){.host = h,
+	    .http = h->http,
+	    .node = h->parts.node,
+	    .apply = h->parts.apply,
+	    .cluster = h->parts.cluster,
+	    .node_id = node_view(h->parts.node).id,
 	    .process = randombytes_random()};
-	(void)sodium_bin2hex(
-	    r->cluster_id, sizeof(r->cluster_id), cluster_id, MSG_CLUSTER_LEN);
+	(void)sodium_bin2hex(r->cluster_id, sizeof(r->cluster_id),
+	    store_cluster_id(h->opts.store), MSG_CLUSTER_LEN);
 	routing_set_headers(r);
-	http_server_set_filter(http, on_filter, r);
+	http_server_set_filter(h->http, on_filter, r);
 	return r;
 }
 

@@ -8,15 +8,13 @@
 #ifndef TALLY_DAEMON_SERVICE_ROUTING_H
 #define TALLY_DAEMON_SERVICE_ROUTING_H
 
-#include "daemon/cluster/cluster.h"
-#include "daemon/http/http.h"
+#include "daemon/service/host.h"
 
 struct routing;
 
-/* Install the headers and the filter in http. peer may be NULL. Free the result
- * only after the server has stopped. */
-struct routing *routing_new(struct http_server *http, struct node *node,
-    struct apply *apply, struct cluster *cluster, const uint8_t *cluster_id);
+/* Install the headers and the filter in h->http, once h has its parts. Free the
+ * result only after the server has stopped. */
+struct routing *routing_new(struct host *h);
 void routing_free(struct routing *r);
 /* Reevaluate the node's health. Call several times a second. */
 void routing_tick(struct routing *r);

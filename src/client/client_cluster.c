@@ -5,8 +5,10 @@
  *
  * The client pins the cluster of its first successful response and names it in
  * every request, so nodes of other clusters refuse the request. It moves to
- * another cluster only when a majority of its sources belong to it, as they do
- * after a restore or `tally recover`. That counts as a rollback.
+ * another cluster when a majority of its sources belong to it, as they do after
+ * a restore or `tally recover`. Exactly half suffices for a descendant of the
+ * pinned cluster, such as a standby that has taken over. Descent has one
+ * direction, so two halves cannot take turns. A move counts as a rollback.
  *
  * It also pins the tenant of its first API key, so that a wrong key in the key
  * file cannot move it to the data of another tenant.
@@ -103,13 +105,15 @@ static void source_observe(
 		s->revision = ps->a->revision;
 }
 
-static bool cluster_has_majority(const struct tally *t, const char *cluster)
+/* Report whether the other cluster that sent ps replaces the pinned one. */
+static bool cluster_is_replaced(
+    const struct tally *t, const struct tally_parse *ps)
 {
 	unsigned n = 0;
 
 	for (unsigned i = 0; i < t->n_sources; i++)
-		n += strcmp(t->sources[i].cluster, cluster) == 0;
-	return 2 * n > t->n_sources;
+		n += strcmp(t->sources[i].cluster, ps->cluster) == 0;
+	return 2 * n + ps->is_descendant > t->n_sources;
 }
 
 /* Forget all revisions, and pin cluster. */
@@ -133,8 +137,7 @@ static void cluster_observe(struct tally *t, struct tally_source *s,
 	uint64_t revision = ps->a->revision;
 
 	memcpy(s->cluster, ps->cluster, sizeof(s->cluster));
-	if (ps->is_rollback ||
-	    (is_foreign && cluster_has_majority(t, ps->cluster))) {
+	if (ps->is_rollback || (is_foreign && cluster_is_replaced(t, ps))) {
 		cluster_roll_back(t, ps->cluster);
 		return;
 	}

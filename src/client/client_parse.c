@@ -98,6 +98,8 @@ static void parse_header(struct tally_parse *ps)
 		parse_copy(ps->a->key_owner, sizeof(ps->a->key_owner), ps);
 	else if (strcasecmp(ps->name, "x-tally-rollback") == 0)
 		ps->is_rollback = true;
+	else if (strcasecmp(ps->name, "x-tally-descendant") == 0)
+		ps->is_descendant = true;
 	else if (strcasecmp(ps->name, "server") == 0)
 		parse_copy(ps->server, sizeof(ps->server), ps);
 }

@@ -94,6 +94,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_space.py \
 	tests/fs/test_space_model.py \
 	tests/fs/test_survive.py \
+	tests/fs/test_takeover.py \
 	tests/fs/test_timeout.py \
 	tests/fs/test_unlink_open.py \
 	tests/fs/test_values.py \

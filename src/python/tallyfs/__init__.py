@@ -949,7 +949,8 @@ class _Cluster:
     """The retry loop and the connection pool; see "Failover" in API.md.
 
     One node is used until it fails. The first response pins the cluster, so that nodes of other
-    clusters refuse our requests, unless they become the majority of the list."""
+    clusters refuse our requests, unless they become the majority of the list. Half of it suffices
+    for a cluster that was recovered or restored from the pinned one."""
 
     def __init__(self, nodes: str, key_file: str | None, ca_file: str | None, tenant: str | None,
                  timeout: float) -> None:
@@ -1095,7 +1096,7 @@ class _Cluster:
             node.cluster = headers["x-tally-cluster"]
             if not self.id and connection.status != 503:
                 self.id = node.cluster
-            if "x-tally-rollback" in headers or self._is_replaced_by(node.cluster):
+            if "x-tally-rollback" in headers or self._is_replaced_by(node.cluster, headers):
                 self.id = node.cluster
                 self.rollbacks += 1
                 for other in self.nodes:
@@ -1111,10 +1112,11 @@ class _Cluster:
             if connection.node.instance == connection.headers.get("x-tally-instance"):
                 connection.node.revision = max(connection.node.revision, revision)
 
-    def _is_replaced_by(self, cluster: str) -> bool:
+    def _is_replaced_by(self, cluster: str, headers: Mapping[str, str]) -> bool:
         if self.id in ("", cluster):
             return False
-        return 2 * sum(node.cluster == cluster for node in self.nodes) > len(self.nodes)
+        count = sum(node.cluster == cluster for node in self.nodes)
+        return 2 * count + ("x-tally-descendant" in headers) > len(self.nodes)
 
     def _attempt(self, request: _Request, node: _Node, data: bytes) -> _Response:
         rollbacks, instance = self.rollbacks, node.instance
