@@ -31,6 +31,22 @@ struct signals {
 
 /* --- reloading */
 
+/* No setting may change if the certificate is refused, so that comes first. Its
+ * files may have been replaced even if their names are the same. */
+static int reload(
+    struct signals *s, struct tally_buf *out, struct tally_errmsg *msg)
+{
+	struct conf now;
+	int err = conf_from_args(s->argc, s->argv, &now, msg) == CONF_RUN
+		      ? certificate_load(s->host, &now, msg)
+		      : TALLY_EINVAL;
+
+	if (!err)
+		err = conf_reload(s->conf, &now, out);
+	conf_fini(&now);
+	return err;
+}
+
 int signals_on_reload(
     void *arg, struct tally_buf *out, struct tally_errmsg *msg)
 {
@@ -39,11 +55,9 @@ int signals_on_reload(
 
 	(void)notify_send("RELOADING=1");
 	log_output_reopen(); /* even if the configuration is invalid */
-	err = conf_reload(s->conf, s->argc, s->argv, out, msg);
+	err = reload(s, out, msg);
 	api_load_limits(s->api);
 	audit_node_settings(s->host);
-	if (!err) /* the certificate files may have been replaced */
-		err = certificate_load(s->host, msg);
 	tally_log_setup(s->conf->log.level, s->conf->log.format);
 	tally_buf_u8(out, 0);
 	if (err)

@@ -457,7 +457,7 @@ int api_listen(struct api *a, struct tally_errmsg *msg)
 	    http, c->socket, c->socket_mode, c->socket_gid, msg);
 
 	if (!err)
-		err = certificate_load(a->host, msg);
+		err = certificate_load(a->host, c, msg);
 	if (!err && *c->listen.public)
 		err =
 		    http_server_listen_tcp(http, c->listen.public, false, msg);

@@ -9,8 +9,10 @@
 
 extern const struct service certificate_service;
 
-/* Load tls.cert and tls.key for future connections. The previous ones remain
- * after an error, which is TALLY_EINVAL or TALLY_ENOMEM. */
-int certificate_load(struct host *h, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Load tls.cert and tls.key of next for future connections, unless clients of
+ * the present certificate would refuse them. The present ones remain after an
+ * error, which is TALLY_EINVAL or TALLY_ENOMEM. */
+int certificate_load(struct host *h, const struct conf *next,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

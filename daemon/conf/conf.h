@@ -193,11 +193,11 @@ void conf_fini(struct conf *c);
 void conf_print(const struct conf *c);
 /* Log a warning for each setting that has no effect or is unsafe. */
 void conf_warn_unused(const struct conf *c);
-/* Reload using the original arguments and apply the reloadable fields. Appends
- * {"changed":[fields],"needs_restart":[fields]} to out. On TALLY_EINVAL, c is
- * unchanged. API thread only. */
-int conf_reload(struct conf *c, int argc, char **argv, struct tally_buf *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Copy the reloadable fields of now to c. Appends
+ * {"changed":[fields],"needs_restart":[fields]} to out, and fails only if that
+ * does. API thread only. */
+int conf_reload(struct conf *c, const struct conf *now,
+    struct tally_buf *out) TALLY_MUST_CHECK;
 /* Override one field until the next reload. Returns TALLY_EINVAL if it is
  * unknown or not reloadable, or text is invalid. API thread only. */
 int conf_change(struct conf *c, const char *name, const char *text,

@@ -66,21 +66,14 @@ static void conf_update_all(struct conf *c, const struct conf *now,
 	json_end(w);
 }
 
-int conf_reload(struct conf *c, int argc, char **argv, struct tally_buf *out,
-    struct tally_errmsg *msg)
+int conf_reload(struct conf *c, const struct conf *now, struct tally_buf *out)
 {
 	struct json_writer w;
-	struct conf now;
 
-	if (conf_from_args(argc, argv, &now, msg) != CONF_RUN) {
-		conf_fini(&now);
-		return TALLY_EINVAL;
-	}
-	conf_warn_unused(&now);
+	conf_warn_unused(now);
 	json_begin(&w, out);
-	conf_update_all(c, &now, true, &w);
-	conf_update_all(c, &now, false, &w);
-	conf_fini(&now);
+	conf_update_all(c, now, true, &w);
+	conf_update_all(c, now, false, &w);
 	return json_finish(&w);
 }
 

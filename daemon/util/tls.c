@@ -4,11 +4,13 @@
 
 #include "daemon/util/tls.h"
 
+#include <arpa/inet.h>
 #include <limits.h>
 #include <netinet/in.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/socket.h>
@@ -187,6 +189,132 @@ bool tls_keys_name_local_address(struct tls_keys *k)
 	}
 	GENERAL_NAMES_free(names);
 	return is_named;
+}
+
+/* Python's clients accept no wildcard within a label. */
+static bool has_name(X509 *cert, const char *name)
+{
+	return X509_check_host(cert, name, 0,
+		   X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL) == 1;
+}
+
+/* Fail if a client can use this name with present only. As a host name, a
+ * wildcard matches only itself. */
+static int check_name(X509 *present, X509 *next, const ASN1_STRING *text,
+    struct tally_errmsg *msg)
+{
+	const struct tally_bytes bytes = tls_bytes(text);
+	struct in6_addr address;
+	char name[256];
+
+	(void)snprintf(
+	    name, sizeof(name), "%.*s", (int)bytes.len, (const char *)bytes.p);
+	/* No client looks for these among the names. */
+	if (strpbrk(name, " :") || inet_pton(AF_INET, name, &address) == 1)
+		return 0;
+	if (!has_name(present, name) || has_name(next, name))
+		return 0;
+	return tally_fail(msg, TALLY_EINVAL, "lacks the name %s", name);
+}
+
+static int check_address(
+    X509 *next, struct tally_bytes ip, struct tally_errmsg *msg)
+{
+	const bool is_v4 = ip.len == sizeof(struct in_addr);
+	char text[INET6_ADDRSTRLEN];
+
+	if (!is_v4 && ip.len != sizeof(struct in6_addr))
+		return 0;
+	if (X509_check_ip(next, ip.p, ip.len, 0) == 1)
+		return 0;
+	return tally_fail(msg, TALLY_EINVAL, "lacks the address %s",
+	    inet_ntop(is_v4 ? AF_INET : AF_INET6, ip.p, text, sizeof(text)));
+}
+
+static int check_names(X509 *present, X509 *next, struct tally_errmsg *msg)
+{
+	GENERAL_NAMES *names =
+	    X509_get_ext_d2i(present, NID_subject_alt_name, NULL, NULL);
+	const X509_NAME *subject = X509_get_subject_name(present);
+	int at = -1, err = 0;
+
+	for (int i = 0; !err && i < sk_GENERAL_NAME_num(names); i++) {
+		const GENERAL_NAME *n = sk_GENERAL_NAME_value(names, i);
+
+		if (n->type == GEN_DNS)
+			err = check_name(present, next, n->d.dNSName, msg);
+		else if (n->type == GEN_IPADD)
+			err =
+			    check_address(next, tls_bytes(n->d.iPAddress), msg);
+	}
+	GENERAL_NAMES_free(names);
+	while (!err && (at = X509_NAME_get_index_by_NID(
+			    subject, NID_commonName, at)) >= 0)
+		err = check_name(present, next,
+		    X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)),
+		    msg);
+	return err;
+}
+
+/* Verify the chain as a client does. Returns NULL or the reason for failing. */
+static const char *distrust(X509_STORE *trust, struct tls_keys *k)
+{
+	X509_STORE_CTX *ctx = X509_STORE_CTX_new();
+	const char *why = tally_err_text(TALLY_ENOMEM);
+	STACK_OF(X509) *chain = NULL;
+
+	(void)SSL_CTX_get0_chain_certs(tls_ctx(k), &chain);
+	if (ctx && X509_STORE_CTX_init(ctx, trust,
+		       SSL_CTX_get0_certificate(tls_ctx(k)), chain) == 1) {
+		(void)X509_STORE_CTX_set_default(ctx, "ssl_server");
+		why = X509_verify_cert(ctx) == 1
+			  ? NULL
+			  : X509_verify_cert_error_string(
+				X509_STORE_CTX_get_error(ctx));
+	}
+	X509_STORE_CTX_free(ctx);
+	return why;
+}
+
+static int check_trust(struct tls_keys *present, struct tls_keys *next,
+    const char *const files[2], struct tally_errmsg *msg)
+{
+	X509_STORE *trust = X509_STORE_new();
+	const char *why;
+
+	if (!trust)
+		return tally_fail(msg, TALLY_EINVAL, "cannot be verified");
+	(void)X509_STORE_set_default_paths(trust);
+	for (int i = 0; i < 2; i++) {
+		const char *slash = strrchr(files[i], '/');
+		char path[PATH_MAX];
+
+		(void)snprintf(path, sizeof(path), "%.*sca.pem",
+		    slash ? (int)(slash + 1 - files[i]) : 0, files[i]);
+		(void)X509_STORE_load_file(trust, path); /* it is optional */
+	}
+	/* Otherwise the clients trust something that this node cannot see. */
+	why = distrust(trust, present) ? NULL : distrust(trust, next);
+	X509_STORE_free(trust);
+	return why ? tally_fail(msg, TALLY_EINVAL,
+			 "is not trusted by ca.pem or the system (%s)", why)
+		   : 0;
+}
+
+int tls_keys_check_successor(struct tls_keys *present, struct tls_keys *next,
+    const char *const files[2], struct tally_errmsg *msg)
+{
+	X509 *cert = SSL_CTX_get0_certificate(tls_ctx(next));
+	int err =
+	    X509_check_purpose(cert, X509_PURPOSE_SSL_SERVER, 0) == 1
+		? check_names(
+		      SSL_CTX_get0_certificate(tls_ctx(present)), cert, msg)
+		: tally_fail(msg, TALLY_EINVAL, "is not for a TLS server");
+
+	if (!err)
+		err = check_trust(present, next, files, msg);
+	ERR_clear_error();
+	return err;
 }
 
 struct tls *tls_new(struct tls_keys *k)

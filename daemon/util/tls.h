@@ -32,6 +32,12 @@ struct tls_validity tls_keys_validity(struct tls_keys *k);
 bool tls_keys_name_host(struct tls_keys *k, const char *host);
 /* Report whether it has an IP address of this machine, other than loopback. */
 bool tls_keys_name_local_address(struct tls_keys *k);
+/* Return TALLY_EINVAL if a client that accepts present would refuse next for
+ * its purpose, its names or its issuer; msg then completes "the certificate".
+ * Clients are taken to trust the system's authorities, and those in a ca.pem
+ * beside either of the two certificate files. */
+int tls_keys_check_successor(struct tls_keys *present, struct tls_keys *next,
+    const char *const files[2], struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Create a connection; returns NULL if out of memory. */
 struct tls *tls_new(struct tls_keys *k);

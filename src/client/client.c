@@ -310,7 +310,8 @@ static int client_record_tls(struct client_run *r, int err)
 	r->tls_error = r->a->error;
 	r->untrusted |= bit;
 	r->tls_failed |= bit;
-	if (err == TALLY_EINVAL || r->t->outlasts_distrust)
+	if (err == TALLY_EINVAL || r->t->outlasts_distrust ||
+	    r->call->outlasts_distrust)
 		return TALLY_ECONN;
 	return r->untrusted == (1U << r->t->n_sources) - 1 ? err : TALLY_ECONN;
 }

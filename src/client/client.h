@@ -158,6 +158,9 @@ struct tally_request {
 	/* It contains syntax that a user wrote and that only the daemon checks,
 	 * so it may be malformed without a defect in this program. */
 	bool has_user_syntax;
+	/* It continues a stream or a lock. A refused certificate is then an
+	 * outage, since either side's file may be replaced soon. */
+	bool outlasts_distrust;
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
 	unsigned refused_ms;  /* how long to retry after 503; 0 = until the

@@ -51,6 +51,8 @@ static struct tally_call *lease_call(
 	struct tally_call *call = tally_call_new(l->client, method, path);
 
 	put_number(call, "session", l->session);
+	if (l->session)
+		libtally_call_outlast_distrust(call);
 	return call;
 }
 

@@ -23,6 +23,8 @@ int libtally_open(
     const struct tally_opts *opts, struct tally_client **out) TALLY_MUST_CHECK;
 /* Replace the client's time limit for one call. */
 void libtally_call_timeout(struct tally_call *call, unsigned timeout_ms);
+/* Treat a refused certificate as an outage. */
+void libtally_call_outlast_distrust(struct tally_call *call);
 /* Replace the client's fence. The string must outlive the call. */
 void libtally_call_fence(struct tally_call *call, const char *fence);
 

@@ -18,6 +18,7 @@ struct tally_call {
 	char *method, *type, *idempotency;
 	struct tally_buf target, headers, body;
 	bool is_raw; /* Accept: application/octet-stream */
+	bool outlasts_distrust;
 	unsigned timeout_ms;
 	const char *fence;  /* borrowed */
 	const char *defect; /* why the request is invalid, or NULL */
@@ -86,6 +87,11 @@ void libtally_call_timeout(struct tally_call *call, unsigned timeout_ms)
 	call->timeout_ms = timeout_ms;
 }
 
+void libtally_call_outlast_distrust(struct tally_call *call)
+{
+	call->outlasts_distrust = true;
+}
+
 void libtally_call_fence(struct tally_call *call, const char *fence)
 {
 	call->fence = fence;
@@ -152,6 +158,7 @@ int tally_call_stream(struct tally_call *call,
 	    .is_read = is_read,
 	    .idempotency = call->idempotency,
 	    .fence = is_read ? NULL : call->fence,
+	    .outlasts_distrust = call->outlasts_distrust,
 	    .deadline_ms = call->timeout_ms};
 	int err;
 

@@ -39,6 +39,7 @@ dist_check_SCRIPTS += \
 	tests/fs/watch.sh \
 	tests/fs/test_append.py \
 	tests/fs/test_append_costs.py \
+	tests/fs/test_bad_certificate.py \
 	tests/fs/test_barrier.py \
 	tests/fs/test_blob_errors.py \
 	tests/fs/test_blobs.py \

@@ -71,7 +71,8 @@ def test_doctor_warns_of_a_certificate_for_other_hosts(sandbox, address):
                            ("NODE4.example.org", True), ("*.example.org", True),
                            (socket.gethostname(), True), ("node1,IP:203.0.113.9", False)]:
         sandbox.certificate("cert", hosts=["localhost", host])
-        node.tally("reload")
+        node.stop()
+        node.start()
         warns = "does not name its host" in node.tally("doctor", status=None).out
         assert warns == (not is_named and address == "0.0.0.0:0"), host
         assert "does not name" not in node.tally("status").out
@@ -176,6 +177,80 @@ def test_a_reload_applies_a_renewed_certificate_and_rejects_an_invalid_one(sandb
     shutil.copy(key, sandbox.dir / "cert.key")
     node.tally("reload")
     assert serial(new) == "08"
+
+
+def issue(sandbox, name, issuer=None, *extensions, subject="node", clock=None):
+    """Create NAME.pem and NAME.key. The certificate is valid for two days from `clock`."""
+    path = sandbox.dir / name
+    signer = ["-CA", sandbox.dir / f"{issuer}.pem", "-CAkey", sandbox.dir / f"{issuer}.key"]
+    run(*["faketime", clock] * bool(clock), "openssl", "req", "-x509", "-config", "/dev/null",
+        *"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2".split(),
+        "-subj", f"/CN={subject}", *signer * bool(issuer), "-keyout", f"{path}.key",
+        "-out", f"{path}.pem", *(word for e in extensions for word in ("-addext", e)))
+
+
+def install(sandbox, issuer="ca", names="DNS:db.example.org,IP:127.0.0.1", usage="serverAuth",
+            chain=None, **options):
+    issue(sandbox, "cert", issuer, f"subjectAltName={names}", f"extendedKeyUsage={usage}", **options)
+    with open(sandbox.dir / "cert.pem", "a") as file:
+        file.write((sandbox.dir / f"{chain}.pem").read_text() if chain else "")
+
+
+ADDRESS, WILDCARD = {"names": "IP:127.0.0.1"}, {"names": "DNS:*.example.org,IP:127.0.0.1"}
+RENEWALS = {  # the present certificate, the new one, and the reason for a refusal
+    "same": ({}, {}, None),
+    "expired": ({}, {"clock": "3 days ago"}, "has expired"),
+    "early": ({}, {"clock": "tomorrow"}, "not yet valid"),
+    "expired_chain": ({}, {"issuer": "stale", "chain": "stale"}, "has expired"),
+    "for_clients": ({}, {"usage": "clientAuth"}, "TLS server"),
+    "lacks_name": ({}, ADDRESS, "name db.example.org"),
+    "lacks_address": ({}, {"names": "DNS:db.example.org,DNS:127.0.0.1"}, "address 127.0.0.1"),
+    "to_wildcard": ({}, WILDCARD, None),
+    "same_wildcard": (WILDCARD, WILDCARD, None),
+    "from_wildcard": (WILDCARD, {}, "name *.example.org"),
+    "to_common_name": ({}, {**ADDRESS, "subject": "db.example.org"}, None),
+    "lacks_common_name": (ADDRESS, {}, "name node"),
+    "unused_common_name": ({}, {"subject": "other"}, None),
+    "address_as_common_name": ({**ADDRESS, "subject": "127.0.0.1"}, {}, None),
+    "text_as_common_name": ({**ADDRESS, "subject": "Our node"}, {}, None),
+    "other_ca": ({}, {"issuer": "other"}, "not trusted"),
+    "self_signed": ({}, {"issuer": None}, "not trusted"),
+    "lacks_intermediate": ({}, {"issuer": "middle"}, "not trusted"),
+    "has_intermediate": ({}, {"issuer": "middle", "chain": "middle"}, None),
+    "from_the_system": ({"issuer": "public"}, {"issuer": "other"}, "not trusted"),
+    "to_the_system": ({}, {"issuer": "public"}, None),
+    "unknown_trust": ({"issuer": "other"}, {"issuer": None}, None),
+    "after_expiry": ({"clock": "3 days ago"}, {**ADDRESS, "issuer": None}, None),
+    "without_tls": ({}, None, "tls.cert is not set"),
+}
+
+
+@pytest.mark.parametrize("case", RENEWALS)
+def test_a_reload_does_not_lock_clients_out(sandbox, case):
+    def served():
+        return ssl.get_server_certificate(("127.0.0.1", int(node.url().rpartition(":")[2])))
+
+    require("faketime")
+    present, new, reason = RENEWALS[case]
+    for name, issuer in dict(ca=None, other=None, public=None, middle="ca", stale="ca").items():
+        issue(sandbox, name, issuer, "basicConstraints=CA:TRUE", subject=name,
+              clock="3 days ago" if name == "stale" else None)
+    install(sandbox, **present)
+    node = Node(sandbox, config=settings(sandbox),
+                env={"SSL_CERT_FILE": sandbox.dir / "public.pem"}).start()
+    before, config = served(), {**settings(sandbox), "max_conns": 77}
+    if new is None:
+        del config["tls"]
+    else:
+        install(sandbox, **new)
+    node.configure(config)
+    result = node.tally("reload", status=1 if reason else 0)
+    assert (served() == before) == bool(reason)
+    assert bool(re.search(r"max_conns\W+77\b", node.tally("config").out)) == (not reason)
+    if reason:
+        assert reason in result.err and "restart" in result.err
+        node.stop()
+        node.start()
 
 
 def is_degraded_by(node, text):

@@ -112,6 +112,7 @@ static int lock_send(struct lock_run *r, const char *fence)
 	tally_msec left = r->until - tally_clock_mono_ms();
 	struct tally_request settings = {.deadline_ms = LOCK_CALL_MS,
 	    .fence = fence,
+	    .outlasts_distrust = r->session != 0,
 	    .interrupted = on_interrupted};
 
 	/* On a slow link, a new attempt would take longer than waiting. */
@@ -311,6 +312,7 @@ static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 	call_put_number(call, "timeout_ms", (uint64_t)ms);
 	err = cli_request(r->c,
 	    &(struct tally_request){.deadline_ms = (unsigned)ms + LOCK_CALL_MS,
+		.outlasts_distrust = true,
 		.interrupted = on_interrupted});
 	if (err)
 		return err;

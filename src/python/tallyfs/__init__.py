@@ -913,6 +913,7 @@ class _Request:
     is_write: bool = False  # it matters whether, and how often, it was applied
     id: str | None = None  # the idempotency key
     is_stream: bool = False
+    outlasts_distrust: bool = False  # a refused certificate is an outage
     may_be_applied: bool = False
     has_connected: bool = False  # in its last attempt
     timeout: float = 0
@@ -1200,7 +1201,8 @@ class _Cluster:
                 response = self._attempt(request, node, data)
             except ssl.SSLCertVerificationError as cause:
                 denying.add(node)
-                kind = Denied if len(denying) == len(self.nodes) else Unavailable
+                is_final = len(denying) == len(self.nodes) and not request.outlasts_distrust
+                kind = Denied if is_final else Unavailable
                 tls_errors[node] = f"{node.address}: {cause}; {_tls_advice(cause)}"
                 error = kind(tls_errors[node], "TALLY_EAUTH")
             except PermissionError as cause:
@@ -1483,7 +1485,8 @@ def _follow(cluster: _Cluster, target: str, unit: str,
         start = "" if after is None else f"&from={after:d}"
         head = f"GET {_API}{target}&progress=10000{start} HTTP/1.1\r\n"
         try:
-            connection = cluster.send(_Request(head, is_stream=True)).stream
+            request = _Request(head, is_stream=True, outlasts_distrust=has_begun)
+            connection = cluster.send(request).stream
         except RolledBack:
             break
         except Unavailable:
@@ -1511,10 +1514,15 @@ class _Operations:
 
     def __init__(self, cluster: _Cluster, fence: str | None) -> None:
         self._cluster, self._fence = cluster, fence
+        self._outlasts_distrust = False
+
+    def _send(self, request: _Request) -> _Response:
+        request.outlasts_distrust = self._outlasts_distrust
+        return self._cluster.send(request)
 
     def _read(self, route: str, arguments: Mapping[str, Any], headers: str = "") -> _Response:
         path = route if route.startswith("/") else _API + route
-        return self._cluster.send(_Request(f"GET {path}{_query(arguments)} HTTP/1.1\r\n{headers}"))
+        return self._send(_Request(f"GET {path}{_query(arguments)} HTTP/1.1\r\n{headers}"))
 
     def _write(self, method: str, route: str, body: bytes | None,
                arguments: dict[str, Any]) -> _Response:
@@ -1542,7 +1550,7 @@ class _Operations:
             target += _query(arguments)
         head = f"{method} {target} HTTP/1.1\r\n{headers}"
         try:
-            return self._cluster.send(_Request(head, body or b"", is_write=True, id=key))
+            return self._send(_Request(head, body or b"", is_write=True, id=key))
         except LockLost as error:
             if not self._fence or self._fence != os.environ.get("TALLY_FENCE"):
                 raise
@@ -1715,7 +1723,7 @@ class _Operations:
 def _session_request(verb: str, session: str, fence: str | None = None) -> _Request:
     """Return a request that is harmless to repeat, and so needs no idempotency record."""
     line = f"POST {_API}lock/{verb}?session={session} HTTP/1.1\r\n"
-    return _Request(line + _header("X-Tally-Fence", fence))
+    return _Request(line + _header("X-Tally-Fence", fence), outlasts_distrust=True)
 
 
 class Lock(_Operations):
@@ -1822,7 +1830,8 @@ class Client(_Operations):
                                min(ttl, self._cluster.timeout))
 
     def _acquire(self, path: str, ttl: int, deadline: float, shared: bool) -> Lock:
-        call = _Operations(self._cluster, None).call  # TALLY_FENCE is for data only
+        operations = _Operations(self._cluster, None)  # TALLY_FENCE is for data only
+        call = operations.call
         holder = f"{socket.gethostname()}:{os.getpid()}"
         session, seen = "", 0
         has_begun = False
@@ -1831,7 +1840,7 @@ class Client(_Operations):
                 if not session:
                     self._cluster.reload_key()  # one that was replaced is about to be revoked
                     session, seen = call("POST", "lock/open", ttl=ttl, name=holder)["session"], 0
-                has_begun = True
+                has_begun = operations._outlasts_distrust = True
                 left = deadline - time.monotonic()
                 # Repeating this retains the place in the queue.
                 grant = call("POST", "lock/acquire", key=path, session=session, shared=shared,
