@@ -123,6 +123,30 @@ test_tenant_backups() {
 	tally backup delete "$next"
 }
 
+test_latest_names_a_newer_backup_of_one_tenant() {
+	make_chain
+	create_tenants bar
+	tally -t bar set drink tea
+	tally -t bar key create owner --role admin >"$work/bar.key"
+	all=$(tally backup new)
+	newer=$(tally backup new -t shop)
+	for command in 'backup show latest' 'backup verify latest' "backup download latest $work/file" \
+		"backup show --from $dir" "backup verify --from $dir" 'restore --dry-run latest' \
+		"restore --dry-run --from $dir" "restore --from $dir -D $work/b" \
+		"restore --from latest -D $work/c"; do
+		# shellcheck disable=SC2086 # a list of arguments
+		expect_status 0 tally $command
+		expect_err "warning: .*$newer.*\"shop\""
+	done
+	# Neither an ID nor a request within another tenant passes over it.
+	for command in "backup download $all $work/file" '-t default restore --dry-run latest' \
+		'get --at latest apple' "-k $work/bar.key get --at latest drink"; do
+		# shellcheck disable=SC2086 # a list of arguments
+		expect_status 0 tally $command
+		not grep shop "$work/out" "$work/err"
+	done
+}
+
 test_drill_and_marks() {
 	make_chain
 	expect_status 0 tally backup drill

@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/api/point.h"
 #include "daemon/recovery/backups.h"
 #include "daemon/recovery/scheduler.h"
 #include "repo/tar/tar.h"
@@ -68,6 +69,8 @@ static struct open_export *take_idle(struct host *h, const char *id)
 
 		if (e && strcmp(e->choice.manifest.id, id) == 0) {
 			x->idle[i] = NULL;
+			/* It concerned the name in an earlier request. */
+			*e->choice.warning.text = '\0';
 			return e;
 		}
 	}
@@ -273,6 +276,7 @@ static void on_opened(struct job *j)
 		end_download(d, err);
 		return;
 	}
+	point_warn(d->request, &d->export->choice.warning);
 	d->offset = d->range.first;
 	d->left = request_is_head(d->request) ? 0 : d->range.count;
 	j->run = run_read;

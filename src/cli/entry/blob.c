@@ -386,6 +386,7 @@ int cli_backup_download(struct cli *c)
 	err = call_encode(&c->call, &request, &c->response.error);
 	if (!err)
 		err = tally_stream(c->t, &request, on_part, &o, &c->response);
+	cli_take_point(c);
 	return get_finish(c, &o, err, "backup download", c->args[0]);
 }
 

@@ -396,6 +396,34 @@ static void record_older_label(struct search *s, const char *tenant)
 			    s->choice->manifest.id);
 }
 
+/* Report whether the backup m holds a later state than the chosen one. */
+static bool is_after_choice(const struct search *s, const struct manifest *m)
+{
+	return s->choice->manifest.is_base
+		   ? m->state.revision > s->choice->revision
+		   : strcmp(m->id, s->choice->manifest.id) > 0;
+}
+
+/* The user may have meant the newest backup of a single tenant. A query that
+ * names a tenant has considered its backups, and must not learn of others. */
+static void record_newer_of_tenant(struct search *s)
+{
+	struct position at = {0, 0};
+	const struct manifest *m, *best = NULL;
+
+	if (s->query->tenant || *s->choice->warning.text)
+		return;
+	while ((m = next_manifest(s, &at)))
+		if (*m->tenant && m->status == BACKUP_COMPLETE &&
+		    is_eligible(s, m, m->tenant) &&
+		    (!best || strcmp(m->id, best->id) > 0))
+			best = m;
+	if (best && is_after_choice(s, best))
+		(void)tally_fail(&s->choice->warning, 0,
+		    "the newer backup %s holds only tenant \"%s\", and was passed over",
+		    best->id, best->tenant);
+}
+
 static int search_backups(struct search *s)
 {
 	const char *tenant = s->query->tenant;
@@ -424,9 +452,7 @@ static int search_backups(struct search *s)
 		return tally_fail(s->msg, TALLY_ECORRUPT,
 		    "backup %s is corrupt, and no other is usable: %s",
 		    corrupt->id, corrupt->error.text);
-	else if (s->choice->manifest.is_base
-		     ? corrupt->state.revision > s->choice->revision
-		     : strcmp(corrupt->id, s->choice->manifest.id) > 0)
+	else if (is_after_choice(s, corrupt))
 		(void)tally_fail(&s->choice->warning, 0,
 		    "the newer backup %s is corrupt, and was passed over",
 		    corrupt->id);
@@ -863,6 +889,8 @@ static int search_newest(struct search *s)
 		    s->end);
 		return refuse_range(s, problem);
 	}
+	if (s->is_found && kind != REPO_NEWEST_ARCHIVED)
+		record_newer_of_tenant(s);
 	return s->is_found ? check_not_replacement(s) : not_found(s);
 }
 

@@ -93,6 +93,7 @@ OP(backup_data,
     .help = "download a backup",
     .details = "The ETag is the backup's ID. "
         "To resume the download of latest or of a label, send it in If-Range. "
+        "X-Tally-Warning names a newer backup that was passed over. "
         "Only an administrator can download a backup that is not encrypted.",
     .result = "application/x-tar; a self-contained tar file, also for an incremental backup")
 
