@@ -93,6 +93,7 @@ static void derive_redundancy(struct status *s)
 		if (!m->is_lag_unknown)
 			s->max_lag_entries =
 			    MAX(s->max_lag_entries, m->lag_entries);
+		s->standbys += m->role == MSG_ROLE_STANDBY;
 		if (m->role != MSG_ROLE_VOTER)
 			continue;
 		voters[s->voters++] =

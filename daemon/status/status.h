@@ -55,7 +55,7 @@ struct status {
 	/* --- STATUS_VERDICT */
 	tally_nsec real_ns;
 	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
-	unsigned voters, expected_voters, failures_tolerated;
+	unsigned voters, standbys, expected_voters, failures_tolerated;
 	unsigned healthy_voters;  /* up to date, and not known to lack chunks */
 	unsigned complete_voters; /* up to date, and known to have all chunks */
 	bool awaits_chunks; /* all voters are up to date, but not complete */

@@ -167,11 +167,17 @@ static void check_alarm(
 
 static void check_size(struct verdict *v, const struct status *s)
 {
-	if (s->voters < s->expected_voters)
+	/* A second voter tolerates no failure, so a standby is as good. */
+	const bool is_pair = s->expected_voters == 2;
+	const unsigned count = s->voters + (is_pair ? s->standbys : 0);
+
+	if (count < s->expected_voters)
 		verdict_add(v, VERDICT_WARNING, "under_replicated", "",
-		    "join more nodes, or run `tally member expect` if the cluster is to remain this small",
-		    "the cluster has %u of the %u voters that it should have",
-		    s->voters, s->expected_voters);
+		    s->n_members > s->voters
+			? "run `tally member promote`, join more nodes, or run `tally member expect` if the cluster is to remain this small"
+			: "join more nodes, or run `tally member expect` if the cluster is to remain this small",
+		    "the cluster has %u of the %u %s that it should have",
+		    count, s->expected_voters, is_pair ? "nodes" : "voters");
 }
 
 static void check_redundancy(struct verdict *v, const struct status *s)

@@ -52,7 +52,7 @@ test_only_the_operator_lowers_the_number() {
 	wait_for tally member remove "$(node_id 3)"
 	crash 3
 	wait_for at 2 lacks_voters 2 3
-	prints 'the cluster should have 2 voters' on 2 member expect
+	prints 'the cluster should have 2 nodes' on 2 member expect
 	wait_for has_its_voters
 	on 2 member expect 3
 	wait_for lacks_voters 2 3

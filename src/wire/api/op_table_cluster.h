@@ -36,6 +36,7 @@ OP(member_expect,
     .cli = "member expect", .ctl = "ctl/expect-voters",
     .help = "set how many voters the cluster should have",
     .details = "The status warns while there are fewer. "
+        "The number 2 means two nodes that hold the data: two voters, or a voter and a standby. "
         "The number rises by itself as the cluster grows, and survives a restore.",
     .result = "{status, voters, message}")
 
