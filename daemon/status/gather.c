@@ -50,6 +50,16 @@ static void describe_member(const struct status *s, const struct peer_info *m,
 		: verdict_rate_lag(m->lag_ms);
 }
 
+/* Raft forgets a leader only in an election, which a standby never starts. */
+static bool is_leader_lost(const struct status *s, const struct peer_info *all)
+{
+	const struct peer_info *leader =
+	    peer_info_find(all, s->n_members, s->node.leader_id);
+
+	return s->cluster.is_cut_off && leader &&
+	       leader->state == PEER_UNREACHABLE;
+}
+
 static void gather_members(
     struct host *h, struct status *s, struct arena *arena)
 {
@@ -59,6 +69,10 @@ static void gather_members(
 	    .id = s->node.id, .role = MSG_ROLE_SPARE, .is_self = true};
 
 	s->n_members = host_members(h, all);
+	if (is_leader_lost(s, all))
+		s->node.leader_id = 0;
+	s->has_leader =
+	    s->node.is_leader ? s->node.ready : s->node.leader_id != 0;
 	s->members =
 	    arena_alloc(arena, (s->n_members + 1) * sizeof(*s->members));
 	s->leader = &none;
@@ -195,8 +209,6 @@ static void gather_readiness(
 	s->cluster = cluster_self(p->cluster);
 	s->is_joining =
 	    p->node ? s->cluster.is_joining : *s->conf->join != '\0';
-	s->has_leader =
-	    s->node.is_leader ? s->node.ready : s->node.leader_id != 0;
 	s->is_copying =
 	    p->snapshot && snapshot_is_fetching(p->snapshot, &s->copy_percent);
 	gather_members(h, s, arena);
@@ -251,9 +263,10 @@ static void gather_own_alarms(struct status *s)
 		if (alarm_get(kind, message))
 			add_alarm(s, s->self, alarm_name(kind), message);
 	/* A node reports lag only while a leader is in contact. One that has
-	 * left the cluster has its own alarm, with another remedy. */
+	 * left the cluster, or is a spare, needs another remedy. */
 	if (!s->has_leader && !s->cluster.is_lagging && !s->is_held &&
-	    !s->cluster.is_removed)
+	    !s->cluster.is_removed &&
+	    (!s->cluster.is_spare || s->cluster.is_cut_off))
 		add_alarm(s, s->self, alarm_name(ALARM_NO_LEADER),
 		    "the node has no leader");
 	if (s->node.disk_full || s->apply.stalled)
@@ -365,6 +378,7 @@ static void gather_figures(
 	    .active_writes = metrics_get(METRIC_TXN_ACTIVE),
 	    .sessions = t ? metrics_get(METRIC_LOCK_SESSIONS) : 0};
 	gather_last_backup(h, s);
+	s->has_bucket = *s->conf->blobs.s3 != '\0';
 	s->expected_voters = apply_expected_voters(h->parts.apply);
 	derive_redundancy(s);
 }

@@ -70,7 +70,8 @@ struct status {
 	struct history_state history;
 	uint64_t history_oldest_s, file_bytes, blob_bytes, blob_total_bytes;
 	unsigned blob_grace_s;
-	struct { /* see scheduler_last_backup */
+	bool has_bucket; /* for blobs */
+	struct {         /* see scheduler_last_backup */
 		bool is_known;
 		char id[BACKUP_ID_LEN + 1];
 		int64_t age_s;

@@ -142,19 +142,63 @@ void verdict_check_thresholds(struct verdict *v, const struct status *s)
 		check_backlog(v, &s->members[i]);
 }
 
+/* Return true if too few voters remain that can play this part. */
+static bool lacks_majority(const struct status *s, enum alarm_part part)
+{
+	const struct status_member *last = NULL;
+	unsigned blocked = 0;
+
+	/* The alarms of a member are adjacent. */
+	for (size_t i = 0; i < s->n_alarms; i++) {
+		const struct status_alarm *a = &s->alarms[i];
+
+		if (a->member != last &&
+		    a->member->info.role == MSG_ROLE_VOTER &&
+		    alarm_blocks(a->alarm.kind) & part) {
+			last = a->member;
+			blocked++;
+		}
+	}
+	return 2 * blocked >= s->voters;
+}
+
+/* Return true if a blocks a part for which a write through this node needs a's
+ * member. */
+static bool stops_writes(const struct status *s, const struct status_alarm *a)
+{
+	const struct status_member *m = a->member;
+	const bool is_voter = m->info.role == MSG_ROLE_VOTER;
+	unsigned parts = m->info.is_self ? ALARM_RECEIVER : 0;
+
+	/* Uploads to a bucket need no directory. */
+	if (s->has_bucket && !strcmp(a->alarm.kind, alarm_name(ALARM_BLOB_DIR)))
+		return false;
+	if (m == s->leader)
+		parts |= ALARM_LEADER;
+	if (is_voter && lacks_majority(s, ALARM_LOG_VOTER))
+		parts |= ALARM_LOG_VOTER;
+	if (is_voter && lacks_majority(s, ALARM_CHUNK_VOTER))
+		parts |= ALARM_CHUNK_VOTER;
+	return alarm_blocks(a->alarm.kind) & parts;
+}
+
 static void check_alarm(
     struct verdict *v, const struct status *s, const struct status_alarm *a)
 {
 	const struct peer_info *m = &a->member->info;
 	const char *kind = a->alarm.kind, *message = a->alarm.message;
+	const char *action = a->action;
 	const enum alarm_impact impact = alarm_impact(kind);
 	enum verdict_severity severity = VERDICT_WARNING;
 
-	if (impact == ALARM_HARMLESS ||
-	    (impact == ALARM_DEGRADES_VOTER && m->role != MSG_ROLE_VOTER))
-		severity = VERDICT_NOTICE;
-	else if (impact == ALARM_STOPS_NODE && m->is_self)
+	if (stops_writes(s, a))
 		severity = VERDICT_CRITICAL;
+	else if (impact == ALARM_HARMLESS ||
+		 (impact == ALARM_DEGRADES_VOTER && m->role != MSG_ROLE_VOTER))
+		severity = VERDICT_NOTICE;
+	if (!s->has_leader && !strcmp(kind, alarm_name(ALARM_UNREACHABLE)))
+		action =
+		    "start the node or fix the network; if it is permanently lost, it can be removed once there is a leader";
 	if (m->is_self && !strcmp(kind, alarm_name(ALARM_NO_LEADER))) {
 		/* Without Raft, a node cannot tell whether there is one. */
 		if (!s->is_started)
@@ -162,7 +206,7 @@ static void check_alarm(
 		message = "there is no leader, so nothing can be written";
 	}
 	verdict_add(
-	    v, severity, kind, subject(a->member), a->action, "%s", message);
+	    v, severity, kind, subject(a->member), action, "%s", message);
 }
 
 static void check_size(struct verdict *v, const struct status *s)
@@ -182,17 +226,19 @@ static void check_size(struct verdict *v, const struct status *s)
 
 static void check_redundancy(struct verdict *v, const struct status *s)
 {
+	const bool is_whole = s->healthy_voters == s->voters;
+
 	if (s->awaits_chunks)
 		verdict_add(v, VERDICT_WARNING, "under_replicated", "",
 		    "wait; if this persists without an alarm, check the voters' volumes for blobs",
 		    "%u of %u voters are known to have every blob chunk",
 		    s->complete_voters, s->voters);
 	else if (!s->failures_tolerated)
-		verdict_add(v,
-		    s->healthy_voters < s->voters ? VERDICT_WARNING
-						  : VERDICT_NOTICE,
+		verdict_add(v, is_whole ? VERDICT_NOTICE : VERDICT_WARNING,
 		    "no_redundancy", "",
-		    "bring the cluster to three or more healthy voters",
+		    is_whole
+			? "add a third voter if writes must continue when one fails"
+			: "repair or replace the voters that are not healthy",
 		    "%u of %u voters are healthy; one more failure stops writes",
 		    s->healthy_voters, s->voters);
 }
@@ -221,22 +267,35 @@ static bool explains_unready(const struct verdict *v, const char *name)
 	return false;
 }
 
-void verdict_judge(struct verdict *v, const struct status *s)
+static void check_readiness(struct verdict *v, const struct status *s)
 {
 	const char *name = subject(s->self);
+	/* A node accepts no API key until it has caught up once. */
+	const bool is_new = s->has_leader && s->cluster.staleness_ms < 0;
 
+	if (s->cluster.is_spare && !s->is_joining)
+		verdict_add(v, VERDICT_CRITICAL, "not_ready", name,
+		    "use another member, or run `tally member promote`", "%s",
+		    host_spare);
+	else if (s->unready && (is_new || !explains_unready(v, name)))
+		verdict_add(v, is_new ? VERDICT_CRITICAL : VERDICT_WARNING,
+		    "not_ready", name,
+		    "use another member until `tally health` succeeds", "%s",
+		    s->unready);
+}
+
+void verdict_judge(struct verdict *v, const struct status *s)
+{
 	if (!s->is_serving)
-		verdict_add(v, VERDICT_CRITICAL, "not_serving", name,
+		verdict_add(v, VERDICT_CRITICAL, "not_serving",
+		    subject(s->self),
 		    "use another member; if this persists, see the node's log",
 		    "%s", s->unready);
 	for (size_t i = 0; i < s->n_alarms; i++)
 		check_alarm(v, s, &s->alarms[i]);
 	if (!s->is_started)
 		return;
-	if (s->unready && !explains_unready(v, name))
-		verdict_add(v, VERDICT_WARNING, "not_ready", name,
-		    "use another member until `tally health` succeeds", "%s",
-		    s->unready);
+	check_readiness(v, s);
 	if (s->has_leader && s->is_member)
 		check_size(v, s);
 	if (s->has_leader && s->voters > 1)

@@ -16,6 +16,7 @@ static const struct alarm_row {
 	const char *name;
 	const char *action;
 	enum alarm_impact impact;
+	unsigned blocks;
 } alarm_table[ALARM_KINDS] = {
 #define X(id, name_, ...) {.name = name_, .action = __VA_ARGS__},
 #include "daemon/util/alarm_table.h"
@@ -92,4 +93,9 @@ const char *alarm_action(const char *name)
 enum alarm_impact alarm_impact(const char *name)
 {
 	return find_row(name)->impact;
+}
+
+unsigned alarm_blocks(const char *name)
+{
+	return find_row(name)->blocks;
 }

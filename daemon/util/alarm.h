@@ -26,9 +26,17 @@ enum alarm_kind {
 enum alarm_impact {
 	ALARM_DEGRADES,
 	ALARM_DEGRADES_VOTER, /* on any other member, it is harmless */
-	ALARM_STOPS_NODE,     /* that node is unavailable,
-			       * and the others degraded */
 	ALARM_HARMLESS,
+};
+
+/* The parts that members play in a write. An alarm may keep its member from
+ * playing some of them. */
+enum alarm_part {
+	ALARM_RECEIVER = 1 << 0,    /* the node that the client uses */
+	ALARM_LEADER = 1 << 1,      /* admits the write */
+	ALARM_LOG_VOTER = 1 << 2,   /* a majority stores its log entry */
+	ALARM_CHUNK_VOTER = 1 << 3, /* a majority stores a blob's chunks */
+	ALARM_ANY_PART = (1 << 4) - 1,
 };
 
 enum { ALARM_MESSAGE_MAX = 255 };
@@ -44,9 +52,10 @@ void alarm_clear(enum alarm_kind kind);
 bool alarm_get(enum alarm_kind kind, char *out);
 
 const char *alarm_name(enum alarm_kind kind);
-/* Return the next step for the named alarm, or its impact. The name may come
- * from a newer node. */
+/* Return the next step for the named alarm, its impact, or the set of enum
+ * alarm_part that it blocks. The name may come from a newer node. */
 const char *alarm_action(const char *name);
 enum alarm_impact alarm_impact(const char *name);
+unsigned alarm_blocks(const char *name);
 
 #endif

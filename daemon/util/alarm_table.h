@@ -2,25 +2,26 @@
  *
  * Every kind of alarm: X(id, public name, next step for the operator). An alarm
  * on any member makes the verdict `degraded`, unless its row ends with another
- * .impact (alarm.h). tallyd(8) documents them. Every member shows the alarms of
- * the others, so a next step says "that node".
+ * .impact (alarm.h), or `unavailable` where it .blocks a part that a write
+ * needs. tallyd(8) documents them. Every member shows the alarms of the others,
+ * so a next step says "that node".
  */
 /* clang-format off */
-X(DISK_FULL, "disk_full", "free disk space on that node, or enlarge its disk")
-X(STORE_FULL, "store_full", "delete data or raise max_store_bytes")
-X(DISK_STALLED, "disk_stalled", "check the disk and the kernel log; the node resumes when the disk does", .impact = ALARM_STOPS_NODE)
-X(NO_LEADER, "no_leader", "start or reconnect a majority of the voters; if their data is permanently lost, see `tally help recover`; after a recovery on another node, this one needs a new data directory and --join", .impact = ALARM_STOPS_NODE)
-X(UNREACHABLE, "unreachable", "start the node or fix the network; if it is permanently lost, run `tally member remove`")
+X(DISK_FULL, "disk_full", "free disk space on that node, or enlarge its disk", .blocks = ALARM_LEADER | ALARM_LOG_VOTER)
+X(STORE_FULL, "store_full", "delete data or raise max_store_bytes", .blocks = ALARM_LEADER)
+X(DISK_STALLED, "disk_stalled", "check the disk and the kernel log; the node resumes when the disk does", .blocks = ALARM_ANY_PART)
+X(NO_LEADER, "no_leader", "start or reconnect a majority of the voters; if they are permanently lost, run `tallyd-setup takeover` on the only survivor, or see `tally help recover`; after a recovery on another node, this one needs a new data directory and --join", .blocks = ALARM_RECEIVER)
+X(UNREACHABLE, "unreachable", "start the node or fix the network; if it is permanently lost, run `tally member remove`", .blocks = ALARM_ANY_PART)
 X(PEER_UNREACHABLE, "peer_unreachable", "check the firewall and the advertised address")
 X(LAGGING, "lagging", "check the node's disk, load and network, or raise max_lag_ms")
-X(COPYING, "copying", "wait for the snapshot transfer to finish")
+X(COPYING, "copying", "wait for the snapshot transfer to finish", .blocks = ALARM_LOG_VOTER)
 X(TOO_OLD, "too_old", "upgrade tallyd on that node")
 X(JOIN_STUCK, "join_stuck", "check the node's log, and that it and the leader can connect to each other")
 X(REMOVED, "removed", "stop the node; it can join again with `tallyd-setup join --force`, or with a new data directory and --join")
 X(CLONE, "clone", "stop the copy; a new node needs `tallyd-setup join --force`, or a new data directory and --join")
 X(OTHER_CLUSTER, "other_cluster", "stop the cluster that is obsolete, or run `tally member remove` there")
 X(OTHER_SECRET, "other_secret", "compare the secret on all members; copy DATA_DIR/secret from the majority to the node that differs, and restart it")
-X(KEYS_REFUSED, "keys_refused", "restore that node's contact with a majority; its other alarms show the cause", .impact = ALARM_HARMLESS)
+X(KEYS_REFUSED, "keys_refused", "restore that node's contact with a majority; its other alarms show the cause", .impact = ALARM_HARMLESS, .blocks = ALARM_RECEIVER)
 X(CERTIFICATE, "certificate", "run `tallyd-setup renew` on that node; or, with a certificate of your own, first make every client trust the new one, then replace tls.cert and tls.key, and run `tally reload`")
 X(SUPERSEDED, "superseded", "back up what was written to that node, then start it with a new data directory to join the older cluster")
 X(CLOCK_SKEW, "clock_skew", "synchronize the clocks with NTP")
@@ -32,9 +33,9 @@ X(STORE_DELETED, "store_deleted", "do not stop tallyd, which holds the only copy
 X(REPAIRED, "repaired", "check the node's disk; then remove the named directory from its data directory to clear this alarm")
 X(CHUNK_MISSING, "chunk_missing", "wait while the node fetches them; if the number does not fall, check its log and its free space", .impact = ALARM_DEGRADES_VOTER)
 X(CHUNK_LOST, "chunk_lost", "start any member that is down; otherwise restore from a backup, upload again or delete the blobs that `tally blob lost` lists")
-X(BLOB_DIR, "blob_dir", "mount that node's volume for blobs; if it is permanently lost and no member can refill it, remove the file blobs-claim from the data directory")
-X(BLOB_DISK_FULL, "blob_disk_full", "follow the advice in the alarm, which changes with each step; or add space to that node's disk for blobs")
-X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same blobs.key_file; keys and cached blobs remain available")
+X(BLOB_DIR, "blob_dir", "mount that node's volume for blobs; if it is permanently lost and no member can refill it, remove the file blobs-claim from the data directory", .blocks = ALARM_RECEIVER | ALARM_CHUNK_VOTER)
+X(BLOB_DISK_FULL, "blob_disk_full", "follow the advice in the alarm, which changes with each step; or add space to that node's disk for blobs", .blocks = ALARM_RECEIVER | ALARM_CHUNK_VOTER)
+X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same blobs.key_file; keys and cached blobs remain available", .blocks = ALARM_RECEIVER)
 X(BUCKET_SHARED, "bucket_shared", "stop the copy; once its blobs are not needed, delete the objects below CLUSTER_ID/positions/ in blobs.s3")
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally backup status --archive`")
 X(ARCHIVE_HOLE, "archive_hole", "find out what removed the objects or stopped the archive; a new base closes the hole, and `tally backup list --archive` shows what can be restored")

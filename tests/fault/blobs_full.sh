@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# While a node has no space for blobs, no member's status is healthy. The volume
-# for blobs is not the data directory's, so no other figure reveals it.
+# While most voters have no space for blobs, every member is unavailable. The
+# volume for blobs is not the data directory's, so no other figure reveals it.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq curl
@@ -15,7 +15,7 @@ all_report() {
 	done
 }
 
-alarms='[.reasons[] | select(.kind == "blob_disk_full" and .severity == "warning")]'
+alarms='[.reasons[] | select(.kind == "blob_disk_full" and .severity == "critical")]'
 
 make_disk 32M
 start_node 1
@@ -26,7 +26,7 @@ echo data >"$work/blob"
 
 # Uploads leave 4 MiB free, so a small chunk would fit, but not a whole one.
 fallocate -l "$(($(free_mib) - 6))M" "$disk/filler"
-wait_for all_report ".verdict == \"degraded\" and ($alarms | length == 2)"
+wait_for all_report ".verdict == \"unavailable\" and ($alarms | length == 2)"
 refused 1 'disk for blobs is full' on 1 blob put b "$work/blob"
 on 1 set value stored
 

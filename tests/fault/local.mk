@@ -12,7 +12,7 @@ link_preload = $(MKDIR_P) $(@D) && $(CC) -Wall -Wextra -O1 -D_GNU_SOURCE -fPIC -
 	$(AM_V_CC)$(link_preload) $(srcdir)/%D%/fast_clock.c -ldl
 %D%/inject.so: %D%/inject.c
 	$(AM_V_CC)$(link_preload) $(srcdir)/%D%/inject.c -ldl
-dist_check_SCRIPTS += %D%/blobs_full.sh
+dist_check_SCRIPTS += %D%/blobs_full.sh %D%/test_check.py
 dist_check_SCRIPTS += %D%/archive_full.sh %D%/backup_volume.sh %D%/followers_full.sh %D%/snapshot_load.sh
 dist_check_SCRIPTS += %D%/snapshot_full.sh %D%/compact_full.sh %D%/test_corruption.py %D%/crash.sh %D%/disk_full.sh %D%/hang.sh %D%/io_error.sh %D%/power_cut.sh %D%/stop_full.sh
 dist_check_SCRIPTS += %D%/history_disk.sh %D%/small_member.sh

@@ -56,7 +56,7 @@ START_TEST(each_threshold_has_its_reason)
 }
 END_TEST
 
-/* A healthy cluster, as n1 sees it. */
+/* Two members of a healthy cluster of three, as n1 sees them. */
 static struct status cluster(struct status_member members[2])
 {
 	members[0] = (struct status_member){.info = {.id = 1,
@@ -71,6 +71,7 @@ static struct status cluster(struct status_member members[2])
 	    .is_serving = true,
 	    .members = members,
 	    .n_members = 2,
+	    .voters = 3,
 	    .self = members,
 	    .load = limit};
 }
@@ -134,8 +135,7 @@ START_TEST(alarms_of_any_member_reach_the_verdict)
 		const char *name = alarm_impact(kind) == ALARM_HARMLESS
 				       ? "healthy"
 				       : "degraded";
-		const bool stops =
-		    k == ALARM_NO_LEADER || k == ALARM_DISK_STALLED;
+		const bool stops = alarm_blocks(kind) & ALARM_RECEIVER;
 
 		expect_alarm(
 		    kind, 0, MSG_ROLE_VOTER, stops ? "unavailable" : name);
