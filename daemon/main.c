@@ -76,6 +76,7 @@ struct daemon {
 	char name[MSG_NAME_MAX + 1];
 	struct reserve *reserve;
 	struct store *store;
+	struct store_ancestry ancestry; /* at startup */
 	struct apply *apply;
 	struct api *api;
 	struct host *host;
@@ -398,6 +399,14 @@ static void on_clone(const char *reason)
 	_exit(EXIT_USAGE);
 }
 
+static void on_taken_over(void)
+{
+	struct tally_errmsg msg;
+
+	startup_mark_taken_over(&tallyd.conf, &msg);
+	on_clone(msg.text);
+}
+
 static void on_snapshot_full(const void *data_dir)
 {
 	quarantine_shrink(data_dir);
@@ -432,6 +441,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .bootstrap_expect = d->conf.bootstrap_expect,
 	    .max_lag_ms = d->conf.max_lag_ms,
 	    .on_clone = on_clone,
+	    .on_taken_over = on_taken_over,
 	    .restart = restart_now,
 	    .is_replacing = node_id_pending(d->conf.data_dir) != 0,
 	    .inventory = on_inventory,
@@ -453,6 +463,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 		return err;
 	atomic_store(&d->snapshot, snapshot);
 	po.snapshot = snapshot;
+	memcpy(po.predecessor, d->ancestry.items[0], MSG_CLUSTER_LEN);
 	err = cluster_start(&po, &cluster, msg);
 	if (err)
 		return err;
@@ -756,7 +767,13 @@ static int main_open(struct daemon *d, struct tally_errmsg *msg)
 		err = startup_plan(c, &d->inspection, &d->saved, &d->plan, msg);
 	if (!err)
 		err = main_identify(d, msg);
-	return err ? err : main_store(d, msg);
+	if (!err)
+		err = main_store(d, msg);
+	/* With any other plan, the store is a placeholder. */
+	if (!err && (d->plan == STARTUP_RESUME || d->plan == STARTUP_JOINING ||
+			d->plan == STARTUP_BOOTSTRAP))
+		err = startup_check_cluster(c, d->store, &d->ancestry, msg);
+	return err;
 }
 
 static int main_start(struct daemon *d, struct tally_errmsg *msg)

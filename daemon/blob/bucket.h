@@ -24,7 +24,7 @@ struct bucket;
 struct bucket_opts {
 	const char *location;        /* s3://BUCKET[/PREFIX] */
 	const char *key_file;        /* "" = no encryption */
-	struct object_store_opts s3; /* endpoint and region */
+	struct object_store_opts s3; /* the server and the credentials */
 };
 
 /* Create a handle without contacting the server. The strings are copied.

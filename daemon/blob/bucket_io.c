@@ -31,7 +31,7 @@ struct connection {
 };
 
 struct bucket_io {
-	char *location, *endpoint, *region;
+	char *location, *endpoint, *region, *credentials_file;
 	const char *cluster;
 	struct crypt_key *key;   /* or NULL */
 	atomic_bool is_attached; /* the descriptor has been checked */
@@ -123,6 +123,7 @@ static int request_begin(
 		err = object_store_open(b->location,
 		    &(struct object_store_opts){.endpoint = b->endpoint,
 			.region = b->region,
+			.credentials_file = b->credentials_file,
 			.attempts = ATTEMPTS,
 			.is_cancelled = on_poll,
 			.arg = c},
@@ -230,6 +231,8 @@ struct bucket_io *bucket_io_new(
 	b->location = tally_strdup(opts->location);
 	b->endpoint = tally_strdup(opts->s3.endpoint);
 	b->region = tally_strdup(opts->s3.region);
+	if (opts->s3.credentials_file)
+		b->credentials_file = tally_strdup(opts->s3.credentials_file);
 	b->cluster = cluster;
 	b->key = key;
 	(void)pthread_mutex_init(&b->lock, NULL);
@@ -252,5 +255,6 @@ void bucket_io_free(struct bucket_io *b)
 	free(b->location);
 	free(b->endpoint);
 	free(b->region);
+	free(b->credentials_file);
 	free(b);
 }

@@ -76,6 +76,11 @@ struct cluster_opts {
 	const char *name; /* may be NULL */
 	unsigned bootstrap_expect;
 	unsigned max_lag_ms; /* 0 = PEER_LAG_MS */
+	/* The newest ancestor of this cluster, or zeros. */
+	uint8_t predecessor[MSG_CLUSTER_LEN];
+	/* Peer thread: another node has taken over from this one, which must
+	 * exit. May be NULL. */
+	void (*on_taken_over)(void);
 	/* Peer thread: another process is running with this node's id, so this
 	 * one must exit. May be NULL. */
 	void (*on_clone)(const char *reason);

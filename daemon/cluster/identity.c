@@ -15,7 +15,8 @@
  *
  * The states are those of enum cluster_origin. Only a cluster that has never
  * had enough voters can be superseded, so an invitation cannot stop one that is
- * established; that only raises an alarm.
+ * established; that only raises an alarm. But a sole voter exits when its
+ * standby replies that it has taken over, as both would accept writes.
  */
 #include <config.h>
 
@@ -78,13 +79,16 @@ bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
 
 /* --- invitations */
 
-/* An invitation is repeated after every failed poll,
- * so its result is unused. */
+/* An invitation is repeated after every failed poll, so other errors are
+ * ignored. Several voters prevail over one node that was recovered. */
 static void on_invited(int err, struct tally_bytes body, void *arg)
 {
-	(void)err;
+	struct cluster *cl = arg;
+
 	(void)body;
-	(void)arg;
+	if (err == TALLY_EMEMBER && !cl->is_stopped && cl->opts.on_taken_over &&
+	    node_view(cl->opts.node).voters == 1)
+		cl->opts.on_taken_over();
 }
 
 void cluster_invite(struct cluster *cl, const struct peer_entry *e)
@@ -93,7 +97,8 @@ void cluster_invite(struct cluster *cl, const struct peer_entry *e)
 	    .is_anonymous = true,
 	    .type = MSG_INVITE,
 	    .timeout_ms = PEER_CALL_MS,
-	    .cb = on_invited};
+	    .cb = on_invited,
+	    .arg = cl};
 	struct msg_joined *cluster;
 	struct tally_buf body = tally_buf(MSG_STATUS_MAX);
 
@@ -172,6 +177,9 @@ void cluster_on_invite(struct cluster *cl, struct transport_req *r)
 		cl->opts.restart(RESTART_OUTDATED,
 		    "the data directory is an outdated copy: this node has had another id since");
 	}
+	if (is_news &&
+	    !memcmp(other->cluster, cl->opts.predecessor, MSG_CLUSTER_LEN))
+		err = TALLY_EMEMBER;
 	cluster_reply_text(r, err, "");
 	free(other);
 }

@@ -5,13 +5,16 @@
 #include "daemon/conf/conf.h"
 #include "daemon/conf/conf_priv.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <fnmatch.h>
 #include <getopt.h>
 #include <grp.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "repo/crypt.h"
@@ -32,6 +35,7 @@ enum {
 	CONF_OPT_FIELD,
 };
 
+static const char conf_main_name[] = "tally.yaml";
 static const char conf_default_file[] = SYSCONFDIR "/tally/tally.yaml";
 static const char conf_default_group[] = "tally";
 static const char conf_default_peer[] = "[::]:8082";
@@ -95,8 +99,9 @@ struct conf_flags {
 
 struct conf_input {
 	struct conf_flags flags;
-	char path[CONF_PATH_MAX]; /* configuration file; empty if none */
-	struct conf_file file;
+	char path[CONF_PATH_MAX];   /* the main file; empty if none */
+	struct conf_file file;      /* merged with those in conf.d */
+	char *drop_in[CONF_FIELDS]; /* the one that has set a field, or NULL */
 };
 
 static int conf_usage_fail(
@@ -188,8 +193,8 @@ static const char *conf_env_dir(const char *name)
 	return dir && *dir == '/' ? dir : NULL;
 }
 
-/* Choose the configuration file: --config, the service manager's, or root's
- * default. out is empty if there is none. */
+/* Choose the main file: --config, the service manager's, or root's default.
+ * It need not exist. out is empty if none of them applies. */
 static int conf_find_file(
     const char *named, char out[CONF_PATH_MAX], struct tally_errmsg *msg)
 {
@@ -206,9 +211,95 @@ static int conf_find_file(
 	if (n >= CONF_PATH_MAX)
 		return tally_fail(msg, TALLY_ENAMETOOLONG,
 		    "configuration file path is too long");
-	if (!named && n > 0 && access(out, F_OK) != 0 && errno == ENOENT)
-		*out = 0;
 	return 0;
+}
+
+/* Let the values of one file in conf.d replace those that were read before. */
+static int conf_read_drop_in(struct conf *c, struct conf_input *in,
+    const char *path, struct tally_errmsg *msg)
+{
+	struct conf_file file;
+	const int err = conf_file_read(path, &file, msg);
+
+	for (int i = 0; !err && i < CONF_FIELDS; i++) {
+		char *earlier = in->file.value[i];
+
+		if (!file.value[i])
+			continue;
+		if (earlier && !in->drop_in[i])
+			c->is_overridden[i] = strcmp(earlier, file.value[i]);
+		in->file.value[i] = file.value[i];
+		in->file.line[i] = file.line[i];
+		file.value[i] = earlier; /* to be erased */
+		free(in->drop_in[i]);
+		in->drop_in[i] = tally_strdup(path);
+	}
+	conf_file_fini(&file);
+	return err;
+}
+
+static int conf_is_drop_in(const struct dirent *e)
+{
+	return fnmatch("*.yaml", e->d_name, FNM_PERIOD) == 0;
+}
+
+/* In a shared directory such as /tmp, anyone could have created conf.d. */
+static bool conf_is_planted(const char *dir, const char *main_file)
+{
+	struct stat own, main_st;
+
+	if (lstat(dir, &own) < 0 || own.st_uid == 0 || own.st_uid == geteuid())
+		return false;
+	return stat(main_file, &main_st) < 0 || main_st.st_uid != own.st_uid;
+}
+
+/* Read the files in dir in the order of their names, if it exists. */
+static int conf_read_drop_ins(struct conf *c, struct conf_input *in,
+    const char *dir, struct tally_errmsg *msg)
+{
+	struct dirent **names;
+	int n, err = 0;
+
+	if (conf_is_planted(dir, in->path))
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s must belong to root, or to the owner of %s", dir,
+		    in->path);
+	n = scandir(dir, &names, conf_is_drop_in, alphasort);
+	if (n < 0)
+		return errno == ENOENT ? 0 : tally_fail_errno(msg, "read", dir);
+	for (int i = 0; i < n; i++) {
+		char *path = tally_format("%s/%s", dir, names[i]->d_name);
+
+		if (!err)
+			err = conf_read_drop_in(c, in, path, msg);
+		if (!c->file)
+			c->file = tally_strdup(path);
+		free(path);
+		free(names[i]);
+	}
+	free(names);
+	return err;
+}
+
+/* Only tally.yaml has a conf.d, because files with other names may be those of
+ * several nodes in one directory. */
+static int conf_read_files(
+    struct conf *c, struct conf_input *in, struct tally_errmsg *msg)
+{
+	const char *name = basename(in->path);
+	char *dir;
+	int err = 0;
+
+	if (in->flags.file || access(in->path, F_OK) == 0 || errno != ENOENT) {
+		c->file = tally_strdup(in->path);
+		err = conf_file_read(in->path, &in->file, msg);
+	}
+	if (err || strcmp(name, conf_main_name) != 0)
+		return err;
+	dir = tally_format("%.*sconf.d", (int)(name - in->path), in->path);
+	err = conf_read_drop_ins(c, in, dir, msg);
+	free(dir);
+	return err;
 }
 
 /* Prefix msg with the origin of the setting. */
@@ -221,8 +312,9 @@ static void conf_prefix_origin(const struct conf_input *in, enum conf_id id,
 		    msg, "default value of %s", conf_fields[id].name);
 		return;
 	case CONF_FROM_FILE:
-		tally_fail_prefix(msg, "%s:%u: %s", in->path, in->file.line[id],
-		    conf_fields[id].name);
+		tally_fail_prefix(msg, "%s:%u: %s",
+		    in->drop_in[id] ? in->drop_in[id] : in->path,
+		    in->file.line[id], conf_fields[id].name);
 		return;
 	case CONF_FROM_ENV:
 		tally_fail_prefix(msg, "%s", conf_fields[id].env);
@@ -468,6 +560,11 @@ static int conf_check_identity(
 		*id = CONF_NAME;
 		problem =
 		    "may contain only letters, digits, '.', '_' and '-', and must not be a number or start with '-'";
+	} else if (*c->cluster_id &&
+		   strspn(c->cluster_id, "0123456789abcdef") !=
+		       2 * MSG_CLUSTER_LEN) {
+		*id = CONF_CLUSTER_ID;
+		problem = "must be the 32 digits that `tally cluster` shows";
 	} else if (c->bootstrap_expect &&
 		   c->bootstrap_expect != conf_count_join(c)) {
 		*id = CONF_BOOTSTRAP_EXPECT;
@@ -532,8 +629,9 @@ static int conf_check_archive(
 
 struct object_store_opts conf_s3_opts(const struct conf *c)
 {
-	return (struct object_store_opts){
-	    .endpoint = c->s3.endpoint, .region = c->s3.region};
+	return (struct object_store_opts){.endpoint = c->s3.endpoint,
+	    .region = c->s3.region,
+	    .credentials_file = c->s3.credentials_file};
 }
 
 int conf_backup_key(
@@ -654,7 +752,7 @@ static int conf_load(
 	int err = conf_find_file(in->flags.file, in->path, msg);
 
 	if (!err && *in->path)
-		err = conf_file_read(in->path, &in->file, msg);
+		err = conf_read_files(c, in, msg);
 	for (int i = CONF_FROM_DEFAULT; !err && i <= CONF_FROM_FLAG; i++)
 		err = conf_apply(c, in, (enum conf_source)i, msg);
 	if (!err)
@@ -662,8 +760,6 @@ static int conf_load(
 	/* A machine that is being rebuilt may still lack files and groups. */
 	if (!err && in->flags.action != CONF_OPT_PRINT)
 		err = conf_check(c, in, msg);
-	if (!err && *in->path)
-		c->file = tally_strdup(in->path);
 	return err;
 }
 
@@ -691,6 +787,9 @@ void conf_warn_unused(const struct conf *c)
 	static const char no_tcp[] = "no HTTP listener is configured";
 	static const char no_peer[] = "listen.peer is not set";
 
+	for (enum conf_id id = 0; id < CONF_FIELDS; id++)
+		conf_warn_if(c->is_overridden[id], id,
+		    "a file in conf.d overrides the value in tally.yaml");
 	conf_warn_if(
 	    c->cache.keys_s, CONF_CACHE_KEYS, "API keys are never cached");
 	if (!*c->listen.public && !*c->listen.private) {
@@ -758,6 +857,8 @@ enum conf_action conf_from_args(
 	else
 		action = CONF_RUN;
 	conf_file_fini(&in.file);
+	for (int i = 0; i < CONF_FIELDS; i++)
+		free(in.drop_in[i]);
 	return action;
 }
 

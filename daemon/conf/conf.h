@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The configuration of tallyd; see tally.yaml(5) and base/conf_table.h.
- * Precedence, highest first: options, environment, file, defaults. Reloadable
- * fields may be read only on the API thread.
+ * Precedence, highest first: options, environment, conf.d, file, defaults.
+ * Reloadable fields may be read only on the API thread.
  */
 #ifndef TALLY_DAEMON_CONF_CONF_H
 #define TALLY_DAEMON_CONF_CONF_H
@@ -45,6 +45,7 @@ enum conf_id {
 struct conf {
 	uint64_t node_id; /* 0 = from DATA_DIR/node.json, or random */
 	char *name;       /* "" = derived from the host name and peer port */
+	char *cluster_id; /* hexadecimal; "" = any, or a new one */
 	char *data_dir;
 	char *socket;
 	mode_t socket_mode;
@@ -111,6 +112,7 @@ struct conf {
 	struct { /* "" = from the AWS_* variables */
 		char *endpoint;
 		char *region;
+		char *credentials_file;
 	} s3;
 	struct {
 		bool enabled;
@@ -172,8 +174,9 @@ struct conf {
 	unsigned io_threads;
 	unsigned spin_us;
 
-	char *file; /* the file that was read, or NULL */
+	char *file; /* the main file, or NULL if none was read */
 	enum conf_source source[CONF_FIELDS];
+	bool is_overridden[CONF_FIELDS]; /* in that file, by one in conf.d */
 };
 
 enum conf_action {

@@ -15,18 +15,39 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/redact.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/consensus/node.h"
 #include "daemon/service/preflight.h"
 #include "daemon/util/node_id.h"
+#include "repo/repo.h"
 
 enum { STARTUP_SECRET_WAIT_MS = 10000, STARTUP_SECRET_POLL_MS = 50 };
+
+static const char taken_over_file[] = "TAKEN_OVER";
 
 static bool has_file(const struct conf *c, const char *name)
 {
 	return access(data_dir_path(c->data_dir, name).s, F_OK) == 0;
+}
+
+static int fail_taken_over(const struct conf *c, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_EMEMBER,
+	    "another node has taken over from this one; "
+	    "to rejoin, run `ssh MEMBER sudo tallyd-setup invite | sudo tallyd-setup join --force`; "
+	    "if that node and its backups are lost, remove %s/%s",
+	    c->data_dir, taken_over_file);
+}
+
+void startup_mark_taken_over(const struct conf *c, struct tally_errmsg *msg)
+{
+	/* After a failure, the next contact with that node repeats this. */
+	(void)!tally_file_put(
+	    c->data_dir, taken_over_file, tally_bytes_str(""));
+	(void)fail_taken_over(c, msg);
 }
 
 int startup_plan(const struct conf *c, const struct inspection *inspection,
@@ -34,6 +55,9 @@ int startup_plan(const struct conf *c, const struct inspection *inspection,
     struct tally_errmsg *msg)
 {
 	const char *port = strrchr(c->listen.peer, ':');
+	const bool has_secret = *c->instance_secret ||
+				*c->instance_secret_file ||
+				has_file(c, "secret");
 	const struct startup_facts f = {.verdict = inspection->verdict,
 	    .has_log_files = inspect_has_log(c->data_dir),
 	    .has_state = inspection->has_state,
@@ -44,9 +68,13 @@ int startup_plan(const struct conf *c, const struct inspection *inspection,
 	    .is_admitted = saved->join_index > 0,
 	    .has_join_option = *c->join,
 	    .has_peer_port = *c->listen.peer,
-	    .has_fixed_port = port && strcmp(port, ":0") != 0};
+	    .has_fixed_port = port && strcmp(port, ":0") != 0,
+	    .has_cluster_id = *c->cluster_id,
+	    .can_only_join = *c->join && !c->bootstrap_expect && has_secret};
 
 	*out = startup_decide(&f);
+	if (has_file(c, taken_over_file))
+		return fail_taken_over(c, msg);
 	if (*out == STARTUP_REFUSE_LOST_LOG)
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "%s belonged to a member of a cluster and has lost its log; "
@@ -57,7 +85,40 @@ int startup_plan(const struct conf *c, const struct inspection *inspection,
 		    "%s already holds data of its own; "
 		    "join with an empty data directory (start a restored directory without --join, as the first node of a new cluster)",
 		    c->data_dir);
+	if (*out == STARTUP_REFUSE_NO_DATA)
+		return tally_fail(msg, TALLY_EMEMBER,
+		    "%s lacks the data of cluster %s; mount its volume; "
+		    "if that is lost, run `ssh MEMBER sudo tallyd-setup invite | sudo tallyd-setup join`, "
+		    "after `sudo tallyd-setup takeover` there if it is the only one left; "
+		    "if none is, run `sudo tallyd-setup restore`",
+		    c->data_dir, c->cluster_id);
 	return 0;
+}
+
+int startup_check_cluster(const struct conf *c, struct store *store,
+    struct store_ancestry *out, struct tally_errmsg *msg)
+{
+	const struct repo_cluster_hex own =
+	    repo_cluster_hex(store_cluster_id(store));
+	struct store_txn *t;
+	int err = store_begin_read(store, &t);
+
+	if (!err) {
+		err = store_get_ancestry(t, out);
+		store_abort(t);
+	}
+	if (err)
+		return tally_fail(
+		    msg, err, "cannot read the store: %s", tally_err_text(err));
+	if (!*c->cluster_id || strcmp(own.s, c->cluster_id) == 0)
+		return 0;
+	for (size_t i = 0; i < out->count; i++)
+		if (!strcmp(repo_cluster_hex(out->items[i]).s, c->cluster_id))
+			return 0;
+	return tally_fail(msg, TALLY_EMEMBER,
+	    "%s holds cluster %s, but cluster_id is %s; mount the right volume; "
+	    "or to continue with this data, remove that setting and run `sudo tallyd-setup init`",
+	    c->data_dir, own.s, c->cluster_id);
 }
 
 /* Return false if the first host bytes of address are a wildcard. */

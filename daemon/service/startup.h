@@ -12,12 +12,20 @@
 #include "daemon/repair/inspect.h"
 #include "daemon/service/startup_policy.h"
 #include "daemon/transport/transport.h"
+#include "store/store.h"
 
 /* Choose how to start. saved is DIR/peers. Fails with TALLY_EMEMBER if the
  * configuration does not suit the data directory. */
 int startup_plan(const struct conf *c, const struct inspection *inspection,
     const struct peer_saved *saved, enum startup_plan *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Record in the data directory that another node has taken over, so that
+ * startup_plan fails from now on. msg explains that. Blocks. */
+void startup_mark_taken_over(const struct conf *c, struct tally_errmsg *msg);
+/* Read the store's ancestry. Fails with TALLY_EMEMBER if cluster_id is set, and
+ * is neither the store's cluster nor one of its ancestors. */
+int startup_check_cluster(const struct conf *c, struct store *store,
+    struct store_ancestry *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Choose the advertised address for the peer port. With ":PORT", peers use the
  * source address of this node's connections as the host. */

@@ -26,6 +26,8 @@ static enum startup_plan plan_without_log(const struct startup_facts *f)
 	if (f->has_state)
 		return f->has_join_option ? STARTUP_REFUSE_OWN_DATA
 					  : STARTUP_BOOTSTRAP;
+	if (f->has_cluster_id && !f->has_saved_peers && !f->can_only_join)
+		return STARTUP_REFUSE_NO_DATA;
 	return knows_cluster || f->has_fixed_port ? STARTUP_DISCOVER
 						  : STARTUP_BOOTSTRAP;
 }

@@ -6,6 +6,7 @@
  *  - Only a node whose files passed the inspection runs Raft.
  *  - A node that has been a member never bootstraps, and a node with data of
  *    its own never joins, which would discard that data.
+ *  - A node whose settings name its cluster never founds another.
  *  - An empty node that a cluster could reach looks for one first
  *    (cluster/bootstrap_policy.h).
  */
@@ -26,6 +27,9 @@ struct startup_facts {
 	bool has_join_option;
 	bool has_peer_port;
 	bool has_fixed_port; /* so an earlier node may have had its address */
+	bool has_cluster_id;
+	bool can_only_join; /* it has join without bootstrap_expect, and a
+			       secret */
 };
 
 enum startup_plan {
@@ -37,6 +41,7 @@ enum startup_plan {
 	STARTUP_HOLD,
 	STARTUP_REFUSE_LOST_LOG,
 	STARTUP_REFUSE_OWN_DATA,
+	STARTUP_REFUSE_NO_DATA,
 };
 
 enum startup_plan startup_decide(const struct startup_facts *f);

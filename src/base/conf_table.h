@@ -10,6 +10,7 @@
  * be adjacent. */
 X(NODE_ID, "node_id", node_id, U64, "0", 0, UINT64_MAX)
 X(NAME, "name", name, STR, "", 0, 63)
+X(CLUSTER_ID, "cluster_id", cluster_id, STR, "", 0, 32)
 X(DATA_DIR, "data_dir", data_dir, STR, NULL, 1, 800)
 X(SOCKET, "socket", socket, STR, NULL, 1, 107)
 X(SOCKET_MODE, "socket_mode", socket_mode, MODE, "0660", 0, 0777)
@@ -74,6 +75,8 @@ X(BACKUP_ALLOW_PLAINTEXT, "backup.allow_plaintext", backup.allow_plaintext,
     BOOL, "no", 0, 0)
 X(S3_ENDPOINT, "s3.endpoint", s3.endpoint, STR, "", 0, 800)
 X(S3_REGION, "s3.region", s3.region, STR, "", 0, 63)
+X(S3_CREDENTIALS_FILE, "s3.credentials_file", s3.credentials_file, STR, "", 0,
+    800)
 X(ARCHIVE_ENABLED, "archive.enabled", archive.enabled, BOOL, "no", 0, 0)
 X(ARCHIVE_DIR, "archive.dir", archive.dir, STR, "", 0, 800)
 X(ARCHIVE_S3, "archive.s3", archive.s3, STR, "", 0, 300)

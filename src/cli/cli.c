@@ -73,7 +73,7 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 	    strncmp(text, "cannot connect", strlen("cannot connect")) == 0)
 		return c->settings.file
 			   ? "; check the nodes, and their addresses in client.conf"
-			   : "; is tallyd running? Use -s to specify its socket";
+			   : "; is tallyd running? See `systemctl status tallyd`, or specify its socket with -s";
 	if (err == TALLY_EISDIR && c->cmd->run == cli_delete)
 		return "; add -r to delete its contents";
 	if (err == TALLY_EISDIR && c->cmd->run == cli_get)

@@ -442,7 +442,7 @@ int s3_from_instance(const char *where, const struct object_store_opts *opts,
 		tally_fail_prefix(msg,
 		    "no S3 credentials; "
 		    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
-		    "or AWS_SHARED_CREDENTIALS_FILE, or attach an instance role; instance metadata");
+		    "or s3.credentials_file, or attach an instance role; instance metadata");
 	tally_buf_fini(&c.response);
 	return err;
 }

@@ -156,7 +156,8 @@ static bool profile_exists(const struct profile *p)
 }
 
 /* The caller calls profile_fini() in any case. */
-static int profile_load(struct profile *p, struct tally_errmsg *msg)
+static int profile_load(struct profile *p, const struct object_store_opts *opts,
+    struct tally_errmsg *msg)
 {
 	static const char *const files[2][2] = {
 	    {"AWS_SHARED_CREDENTIALS_FILE", "credentials"},
@@ -165,6 +166,11 @@ static int profile_load(struct profile *p, struct tally_errmsg *msg)
 
 	*p = (struct profile){
 	    .name = s3_setting(NULL, "AWS_PROFILE", "default")};
+	if (opts->credentials_file && *opts->credentials_file) {
+		tally_buf_init(&p->files[0], FILE_MAX);
+		err = tally_file_get(opts->credentials_file, &p->files[0], msg);
+		return err ? TALLY_EPERM : 0;
+	}
 	for (int i = 0; !err && i < 2; i++) {
 		char *usual = tally_format(
 		    "%s/.aws/%s", s3_setting(NULL, "HOME", ""), files[i][1]);
@@ -187,10 +193,11 @@ static void profile_fini(struct profile *p)
 	tally_buf_fini(&p->files[1]);
 }
 
-char *s3_profile_setting(const char *key)
+char *s3_profile_setting(const struct object_store_opts *opts, const char *key)
 {
 	struct profile p;
-	char *value = profile_load(&p, NULL) ? NULL : profile_value(&p, key);
+	char *value =
+	    profile_load(&p, opts, NULL) ? NULL : profile_value(&p, key);
 
 	profile_fini(&p);
 	return value;
@@ -342,7 +349,7 @@ int s3_credentials_find(const struct object_store_opts *opts, bool was_rejected,
 	s3_source_fn *fetch = NULL;
 	char *where = NULL;
 	struct profile p;
-	int err = profile_load(&p, msg);
+	int err = profile_load(&p, opts, msg);
 
 	if (!err)
 		err = profile_keys(&p, &own, msg);
@@ -351,7 +358,7 @@ int s3_credentials_find(const struct object_store_opts *opts, bool was_rejected,
 	if (fetch == s3_from_process && opts->refuses_process)
 		err = tally_fail(msg, TALLY_EPERM,
 		    "no S3 credentials: the node's credential_process is not run with your rights; "
-		    "if you trust it, export the AWS_* variables of tallyd.env yourself");
+		    "if you trust it, name its file in AWS_SHARED_CREDENTIALS_FILE");
 	profile_fini(&p);
 	pthread_mutex_lock(&cache.lock);
 	if (!err && fetch)

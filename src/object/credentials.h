@@ -22,7 +22,7 @@ struct s3_credentials {
 const char *s3_setting(
     const char *value, const char *variable, const char *fallback);
 /* Return a setting of the selected profile, which the caller frees, or NULL. */
-char *s3_profile_setting(const char *key);
+char *s3_profile_setting(const struct object_store_opts *opts, const char *key);
 
 /* Copy the keys that the environment gives; out->id is empty if there
  * are none. Returns TALLY_EINVAL if they are incomplete or malformed. */

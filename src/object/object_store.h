@@ -44,6 +44,8 @@ struct object_store_opts {
 	 * doc/S3.md. */
 	const char *endpoint; /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
 	const char *region;   /* AWS_REGION, AWS_DEFAULT_REGION */
+	/* AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE; it must exist */
+	const char *credentials_file;
 	/* The profile is that of a less privileged user, so fail rather than
 	 * run its credential_process. */
 	bool refuses_process;

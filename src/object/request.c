@@ -44,7 +44,7 @@ struct s3_client {
 	char *bucket;
 	char *prefix;
 	char *base_url; /* of the bucket, without a trailing slash */
-	char *region;
+	char *region, *credentials_file;
 	struct object_store_opts opts; /* of the strings, only region is set */
 	unsigned throttled_attempts;
 	struct s3_credentials keys;
@@ -127,9 +127,9 @@ static int set_server(struct s3_client *c, const struct object_store_opts *opts,
 	/* Keys in the environment may be for another server than
 	 * the profile's. */
 	const bool uses_profile = !c->has_fixed_keys || getenv("AWS_PROFILE");
-	char *region = uses_profile ? s3_profile_setting("region") : NULL;
+	char *region = uses_profile ? s3_profile_setting(opts, "region") : NULL;
 	char *endpoint =
-	    uses_profile ? s3_profile_setting("endpoint_url") : NULL;
+	    uses_profile ? s3_profile_setting(opts, "endpoint_url") : NULL;
 	int err;
 
 	c->opts.region = c->region =
@@ -230,6 +230,8 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	c = tally_new(struct s3_client);
 	c->opts.is_cancelled = opts->is_cancelled;
 	c->opts.arg = opts->arg;
+	c->opts.credentials_file = c->credentials_file =
+	    tally_strdup(opts->credentials_file ? opts->credentials_file : "");
 	c->opts.refuses_process = opts->refuses_process;
 	c->opts.stall_s = opts->stall_s ? opts->stall_s : STALL_TIMEOUT_S;
 	tally_buf_init(&c->url, TEXT_MAX);
@@ -267,6 +269,7 @@ void s3_client_free(struct s3_client *c)
 	free(c->prefix);
 	free(c->base_url);
 	free(c->region);
+	free(c->credentials_file);
 	sodium_memzero(&c->keys, sizeof(c->keys));
 	free(c);
 }

@@ -65,12 +65,15 @@ def test_clients_follow_a_takeover_and_do_not_return(sandbox, pair):
     assert clients.watch.wait(DEADLINE_S) and "rolled back or replaced" in clients.log.read_text()
     wait_for_content(clients.mount.path / "keys/k", b"new")
 
-    voter.start()
-    wait_for(lambda: "other_cluster" in standby.tally("--json", "status", status=None).out)
     standby.tally("set", "k", "newer", on_socket=True)
     standby.stop()
+    voter.start()
     clients.expect_no_move(voter)
     standby.start()
+    assert voter.wait() == 2 and "has taken over" in voter.log()
+    with standby.paused():
+        voter.launch()
+        assert voter.wait() == 1 and "TAKEN_OVER" in voter.log().splitlines()[-1]
     assert clients.python.get("k") == b"newer"
     wait_for_content(clients.mount.path / "keys/k", b"newer")
 
@@ -87,6 +90,7 @@ def test_clients_do_not_follow(sandbox, pair, other):
     else:
         take_over(standby)
     clients.expect_no_move(stranger if is_half else standby)
+    standby.stop()  # which would make the voter exit
     voter.start()
     assert clients.python.get("k") == b"old"
     voter.tally("set", "resumed", "1")

@@ -127,7 +127,10 @@ test_bucket() {
 	archive_a_write
 	stop_daemon
 
-	env | grep ^AWS_ >tallyd.env
+	printf '[default]\naws_access_key_id=%s\naws_secret_access_key=%s\nendpoint_url=%s\n' \
+		"$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY" "$AWS_ENDPOINT_URL" >credentials
+	mkdir conf.d
+	echo "s3: {credentials_file: $work/credentials}" >conf.d/s3.yaml
 	unset "${!AWS_@}"
 	mkdir restored
 	cp db1.yaml tally.yaml

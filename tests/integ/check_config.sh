@@ -181,4 +181,57 @@ test_warnings_and_conflicts() {
 	[ "$(wc -l <"$work/err")" -eq 1 ] || fail "warned about a valid variable"
 }
 
+test_conf_d() {
+	cd "$work"
+	mkdir -p etc/conf.d
+	echo 'backup: {keep: 1, full_every: 2}' | tee etc/tally.yaml >etc/other.yaml
+	echo 'backup: {keep: 3}' >etc/conf.d/b.yaml
+	echo '{backup: {keep: 2, full_every: ""}, max_conns: 7}' >etc/conf.d/a.yaml
+	echo 'mistake: 1' | tee etc/conf.d/.hidden.yaml >etc/conf.d/a.yaml.orig
+	set -- tallyd -D "$data" -s sock --check-config
+	expect_status 0 "$@" -c etc/tally.yaml
+	for line in 'keep: 3' 'full_every: 2' 'max_conns: 7'; do expect_match "$line "; done
+	expect_err 'backup.keep.*conf.d overrides'
+	expect_status 0 "$@" -c etc/other.yaml
+	expect_match 'keep: 1 '
+	rm etc/tally.yaml
+	expect_status 0 env CONFIGURATION_DIRECTORY="$work/etc" "$@"
+	expect_match 'keep: 3 '
+	printf '\nmax_conns: many\n' >etc/conf.d/c.yaml
+	refused 2 'conf.d/c.yaml:2: max_conns' env CONFIGURATION_DIRECTORY="$work/etc" "$@"
+	[ "$(id -u)" -eq 0 ] || return 0
+	chown 12345 etc/conf.d
+	refused 2 'must belong to root' env CONFIGURATION_DIRECTORY="$work/etc" "$@"
+}
+
+test_cluster_id() {
+	start_daemon "$work/node"
+	tally set k value
+	tally backup download "$(tally backup create)" "$work/copy"
+	own="cluster_id: $(tally cluster | grep -Eo '[0-9a-f]{32}' | head -n 1)"
+	stop_daemon
+	start_configured node "$own"
+	stop_daemon
+
+	configure "cluster_id: $(printf %032d 1)"
+	run 1
+	expect_err 'holds cluster .*, but cluster_id is 0'
+	configure 'cluster_id: 12ab'
+	run 2
+	expect_err '32 digits'
+
+	rm -r "$data"
+	make_secret
+	rejects 'lacks the data.*tallyd-setup restore' "$own"
+	rejects 'lacks the data' "$own" "listen: {peer: '127.0.0.1:$port'}"
+	rejects 'lacks the data' "$own" "$peer" "join: ['127.0.0.1:$port']"
+	rejects 'lacks the data' "$own" "$peer" "join: ['127.0.0.1:$port']" 'bootstrap_expect: 1' \
+		"instance_secret_file: $work/secret"
+
+	rm -r "$data"
+	tally restore --from "$work/copy" --data-dir "$data"
+	start_configured node "$own"
+	prints value tally get k
+}
+
 run_tests "$@"

@@ -13,25 +13,20 @@ url=s3://tally/production
 
 start_minio
 endpoint=$AWS_ENDPOINT_URL other=http://localhost:$minio_port
-mkdir etc .aws
+mkdir -p etc/conf.d .aws
 make_secret etc/backup.key
 cat >etc/tally.yaml <<END
 socket: $work/node/sock
-backup: {s3: "$url", key_file: "\${KEYS}/backup.key"}
+backup: {s3: "$url", key_file: "$work/etc/backup.key"}
 archive: {enabled: yes}
 s3: {endpoint: "$endpoint"}
 END
-printf '%s\n' "KEYS=$work/etc" AWS_ACCESS_KEY_ID=overridden >etc/cluster.env
-cat >etc/tallyd.env <<END
-#AWS_PROFILE=comment
- AWS_ACCESS_KEY_ID = '$AWS_ACCESS_KEY_ID'
-AWS_SECRET_ACCESS_KEY="$AWS_SECRET_ACCESS_KEY"
-END
+echo "s3: {credentials_file: $work/etc/credentials}" >etc/conf.d/s3.yaml
 printf '[default]\naws_access_key_id=%s\naws_secret_access_key=%s\n' \
 	"$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY" >etc/credentials
 start_configured stranger 'archive: {s3: s3://tally/other}' "s3: {endpoint: '$other'}"
 tally backup download "$(tally backup create)" plain.tar
-KEYS=$work/etc start_daemon "$work/node" -c etc/tally.yaml
+start_daemon "$work/node" -c etc/tally.yaml
 tally set k value
 tally backup download "$(tally backup create first)" first.tar
 wait_for is_archived
@@ -82,8 +77,6 @@ expect_status 3 tally -s absent --timeout 1 backup list --archive
 
 echo "the node's profile is not combined with the caller's"
 echo "backup: {key_file: $work/etc/backup.key, group: not-yet-created}" >etc/tally.yaml
-rm etc/cluster.env
-echo "AWS_CONFIG_FILE=$work/etc/credentials" >etc/tallyd.env
 echo "endpoint_url=$endpoint" >>etc/credentials
 printf '[default]\nendpoint_url=http://127.0.0.1:1\n' >.aws/credentials
 prints ok tally backup verify --from $url
@@ -92,9 +85,6 @@ echo "the service's user cannot make the caller run a program"
 printf '[default]\nendpoint_url=%s\ncredential_process=touch ran\n' "$endpoint" >etc/credentials
 refused 1 credential_process tally backup verify --from $url
 [ ! -e ran ] || fail "the node's credential_process has run"
-chmod g+w etc/tallyd.env
-refused 1 'another user can change' tally backup verify --from first.tar
-rm etc/tallyd.env
 
 echo "defective settings do not prevent a restore"
 mv etc/backup.key saved.key

@@ -76,7 +76,7 @@ static int use_daemon_server(struct cli_location *l)
 		l->options.opts.store.region = region;
 	if (!endpoint)
 		return CLI_DONE;
-	if (node->lends_credentials &&
+	if (node->credentials_file &&
 	    strcmp(endpoint, node->endpoint ? node->endpoint : "") != 0)
 		return cli_fail(l->cli, NULL, TALLY_EPERM,
 		    "the daemon uses another S3 server than this host's settings; "

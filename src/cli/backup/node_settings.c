@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Reads the node's settings as its service receives them, whether or not that
- * is running. The unit's environment files are read here. `tallyd
- * --print-config` does the rest, so that tally.yaml has only one interpreter.
+ * is running. `tallyd --print-config` does that, so that the files have only
+ * one interpreter.
  *
  * The S3 server and the credentials are taken together or not at all, so that
  * the node's credentials reach only the node's server. */
@@ -9,13 +9,13 @@
 
 #include "cli/backup/node_settings.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
 #include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -23,13 +23,7 @@
 #include "base/mem.h"
 #include "object/credentials.h"
 
-enum { TEXT_MAX = 1 << 20, VARIABLES_MAX = 512 };
-
-/* The assignments NAME=VALUE of the environment files. A later one prevails. */
-struct variables {
-	char *items[VARIABLES_MAX];
-	size_t count;
-};
+enum { TEXT_MAX = 1 << 20 };
 
 static const char *const credential_names[] = {"AWS_ACCESS_KEY_ID",
     "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_PROFILE",
@@ -39,118 +33,11 @@ static const char *const credential_names[] = {"AWS_ACCESS_KEY_ID",
 static const char *const endpoint_names[] = {"TALLY_S3_ENDPOINT",
     "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_STS", NULL};
 
-/* --- The environment files; see EnvironmentFile= in systemd.exec(5) */
-
-static struct tally_bytes trim(struct tally_bytes b)
-{
-	while (b.len && isspace(b.p[0]))
-		b = tally_bytes(b.p + 1, b.len - 1);
-	while (b.len && isspace(b.p[b.len - 1]))
-		b.len--;
-	return b;
-}
-
-/* Append a value without its quotes and escapes. Returns false unless it ends
- * where its line does. */
-static bool unquote(struct tally_bytes value, struct tally_buf *out)
-{
-	const bool is_quoted =
-	    value.len && (value.p[0] == '"' || value.p[0] == '\'');
-	const int quote = is_quoted ? value.p[0] : -1;
-
-	for (size_t i = is_quoted; i < value.len; i++) {
-		if (value.p[i] == quote)
-			return i + 1 == value.len;
-		if (value.p[i] == '\\' && quote != '\'') {
-			if (i + 1 == value.len)
-				return false;
-			if (!is_quoted || strchr("\"\\`$", value.p[i + 1]))
-				i++;
-		}
-		tally_buf_u8(out, value.p[i]);
-	}
-	return !is_quoted;
-}
-
-static int add_line(
-    struct variables *v, struct tally_bytes line, struct tally_errmsg *msg)
-{
-	struct tally_buf item = tally_buf(TEXT_MAX);
-	struct tally_bytes name;
-	int err = 0;
-
-	if (!line.len || line.p[0] == '#' || line.p[0] == ';')
-		return 0;
-	if (!memchr(line.p, '=', line.len))
-		return 0;
-	if (v->count == VARIABLES_MAX)
-		return tally_fail(msg, TALLY_ETOOBIG, "too many variables");
-	name = trim(tally_bytes_cut(&line, '='));
-	tally_buf_put(&item, name.p, name.len);
-	tally_buf_u8(&item, '=');
-	if (unquote(trim(line), &item) && !item.err)
-		v->items[v->count++] = tally_memdup(item.p, item.len);
-	else
-		err = tally_fail(msg, TALLY_EINVAL,
-		    "write NAME=VALUE or NAME=\"VALUE\" on one line");
-	tally_buf_fini(&item);
-	return err;
-}
-
-static bool is_writable_by_others(const char *path)
-{
-	struct stat st;
-
-	if (stat(path, &st) < 0)
-		return false;
-	if (st.st_uid != 0 && st.st_uid != geteuid())
-		return true;
-	return st.st_mode & (S_IWGRP | S_IWOTH);
-}
-
-/* Add the variables of a file, if it exists. */
-static int add_file(struct variables *v, const char *dir, const char *name,
-    struct tally_errmsg *msg)
-{
-	struct tally_buf text = tally_buf(TEXT_MAX);
-	char *path = tally_format("%s/%s", dir, name);
-	int err = tally_file_get(path, &text, msg);
-	struct tally_bytes rest = tally_buf_bytes(&text);
-
-	/* That user would choose the files and servers that root uses. */
-	if (!err && (is_writable_by_others(dir) || is_writable_by_others(path)))
-		err = tally_fail(msg, TALLY_EPERM,
-		    "another user can change %s; let only root write to it and to its directory",
-		    path);
-	for (unsigned line = 1; !err && rest.len; line++) {
-		err = add_line(v, trim(tally_bytes_cut(&rest, '\n')), msg);
-		if (err)
-			tally_fail_prefix(msg, "%s:%u", path, line);
-	}
-	tally_buf_fini(&text);
-	free(path);
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-/* Return NULL if the variable is absent or empty. */
-static const char *variable(const struct variables *v, const char *name)
-{
-	const size_t len = strlen(name);
-
-	for (size_t i = v->count; i-- > 0;) {
-		const char *item = v->items[i];
-
-		if (strncmp(item, name, len) == 0 && item[len] == '=')
-			return item[len + 1] ? item + len + 1 : NULL;
-	}
-	return NULL;
-}
-
 /* --- tally.yaml */
 
 /* Return the daemon's environment, in which the first assignment prevails. The
  * caller frees only the array. */
-static char **daemon_environment(const struct variables *v)
+static char **daemon_environment(void)
 {
 	static char socket[] = "TALLY_SOCKET=";
 	static char endpoint[] = "TALLY_S3_ENDPOINT=";
@@ -160,13 +47,7 @@ static char **daemon_environment(const struct variables *v)
 
 	while (environ[inherited])
 		inherited++;
-	env = tally_alloc((v->count + inherited + 4) * sizeof(*env));
-	/* tally.yaml may refer to any variable, but the loader's are not for
-	 * root.
-	 */
-	for (size_t i = v->count; i-- > 0;)
-		if (strncmp(v->items[i], "LD_", strlen("LD_")) != 0)
-			env[n++] = v->items[i];
+	env = tally_alloc((inherited + 4) * sizeof(*env));
 	/* The caller's values of these are compared with the node's. */
 	env[n++] = socket;
 	env[n++] = endpoint;
@@ -195,12 +76,11 @@ static char *find_daemon(void)
 }
 
 /* Returns an errno. */
-static int spawn_daemon(
-    const struct variables *v, char *file, int output, pid_t *out_pid)
+static int spawn_daemon(char *file, int output, pid_t *out_pid)
 {
 	char print[] = "--print-config", option[] = "-c";
 	char *argv[] = {find_daemon(), print, option, file, NULL};
-	char **env = daemon_environment(v);
+	char **env = daemon_environment();
 	posix_spawn_file_actions_t files;
 	int sys;
 
@@ -215,8 +95,7 @@ static int spawn_daemon(
 }
 
 /* Get {NAME: {value, source}}. tallyd itself reports an invalid setting. */
-static int read_config(const struct variables *v, char *file, cJSON **out,
-    struct tally_errmsg *msg)
+static int read_config(char *file, cJSON **out, struct tally_errmsg *msg)
 {
 	struct tally_buf text = tally_buf(TEXT_MAX);
 	char block[4096];
@@ -226,7 +105,7 @@ static int read_config(const struct variables *v, char *file, cJSON **out,
 
 	if (pipe2(fds, O_CLOEXEC) < 0)
 		return tally_fail_errno(msg, "run", "tallyd");
-	sys = spawn_daemon(v, file, fds[1], &pid);
+	sys = spawn_daemon(file, fds[1], &pid);
 	(void)close(fds[1]);
 	while ((n = read(fds[0], block, sizeof(block))) > 0)
 		tally_buf_put(&text, block, (size_t)n);
@@ -292,70 +171,38 @@ static bool environment_has_other_server(const char *endpoint)
 	return false;
 }
 
-static void set_default(const char *name, const char *value)
+static void take_s3(struct node_settings *s, const cJSON *config)
 {
-	if (value && !cli_getenv(name))
-		(void)setenv(name, value, 1);
-}
+	const char *endpoint = setting(config, "s3.endpoint", NULL);
+	struct stat st;
 
-static bool concerns_s3(const char *name)
-{
-	const char *suffix = strrchr(name, '_');
-
-	if (strncmp(name, "AWS_", strlen("AWS_")) == 0)
-		return true;
-	return suffix && strcasecmp(suffix, "_proxy") == 0; /* for libcurl */
-}
-
-static void take_s3(
-    struct node_settings *s, const cJSON *config, const struct variables *v)
-{
-	const char *endpoint =
-	    setting(config, "s3.endpoint", variable(v, "AWS_ENDPOINT_URL_S3"));
-
-	if (!endpoint)
-		endpoint = variable(v, "AWS_ENDPOINT_URL");
 	if (environment_has_credentials() ||
 	    environment_has_other_server(endpoint))
 		return;
 	s->endpoint = endpoint;
 	s->region =
 	    s3_setting(NULL, "AWS_REGION", setting(config, "s3.region", NULL));
-	for (size_t i = 0; i < v->count; i++) {
-		char *name =
-		    tally_memdup(v->items[i], strcspn(v->items[i], "="));
-
-		if (concerns_s3(name))
-			set_default(name, variable(v, name));
-		free(name);
-	}
-	s->lends_credentials = environment_has_credentials();
-	if (!s->lends_credentials)
-		return;
-	/* The caller's ~/.aws could name another server. */
-	set_default("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
-	set_default("AWS_CONFIG_FILE", "/dev/null");
+	s->credentials_file = setting(config, "s3.credentials_file", NULL);
+	s->is_service_user = geteuid() != 0 &&
+			     stat(setting(config, "data_dir", ""), &st) == 0 &&
+			     st.st_uid == geteuid();
 }
 
 /* --- Loading */
 
-static void load(struct node_settings *s, const char *dir, char *file)
+static void load(struct node_settings *s, char *file)
 {
-	/* The settings point into these. */
-	static struct variables v;
-	static cJSON *config;
+	static cJSON *config; /* the settings point into it */
 	struct tally_errmsg msg;
 
-	if (add_file(&v, dir, "cluster.env", &msg) ||
-	    add_file(&v, dir, "tallyd.env", &msg) ||
-	    read_config(&v, file, &config, &msg)) {
+	if (read_config(file, &config, &msg)) {
 		(void)fprintf(stderr,
 		    "tally: warning: this node's backup key and S3 credentials are not used: %s\n",
 		    msg.text);
 		return;
 	}
 	take_locations(s, config);
-	take_s3(s, config, &v);
+	take_s3(s, config);
 }
 
 const struct node_settings *node_settings(void)
@@ -372,7 +219,7 @@ const struct node_settings *node_settings(void)
 	is_loaded = true;
 	file = tally_format("%s/tally.yaml", dir);
 	if (access(file, F_OK) == 0)
-		load(&settings, dir, file);
+		load(&settings, file);
 	free(file);
 	return &settings;
 }

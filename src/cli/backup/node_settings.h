@@ -15,18 +15,18 @@ struct node_settings {
 	const char *key_file, *passphrase_file;
 	const char *old_key_files; /* separated by colons */
 	bool allows_plaintext;
-	/* These three are set only if the node's S3 settings apply. */
-	const char *endpoint, *region;
-	bool lends_credentials; /* they must reach no other endpoint */
+	/* The rest is set only if the node's S3 settings apply. Its credentials
+	 * must reach no other endpoint. */
+	const char *endpoint, *region, *credentials_file;
+	bool is_service_user; /* who may run the file's credential_process */
 };
 
 /* Return the settings in $CONFIGURATION_DIRECTORY or root's SYSCONFDIR/tally.
  * All are zero if there is no tally.yaml, or after a warning that they cannot
  * be read: that must not prevent a restore with explicit options.
  *
- * The first call blocks, and adds the node's S3 variables to the environment,
- * unless that already selects credentials or another server.
- * Main thread only. */
+ * The node's S3 settings apply unless the environment selects credentials or
+ * another server. The first call blocks. Main thread only. */
 const struct node_settings *node_settings(void);
 
 /* Like node_settings, but all are zero if c addresses another daemon. */

@@ -69,7 +69,9 @@ int cli_repo_init(
 		.store = {.endpoint = s3_setting(
 			      NULL, "TALLY_S3_ENDPOINT", node->endpoint),
 		    .region = s3_setting(NULL, "TALLY_S3_REGION", node->region),
-		    .refuses_process = node->lends_credentials},
+		    .credentials_file = node->credentials_file,
+		    .refuses_process =
+			node->credentials_file && !node->is_service_user},
 		.timeline = c->given[CLI_TIMELINE],
 		.progress = &r->progress}};
 	if (cluster &&

@@ -97,7 +97,12 @@ static void check_startup(void)
 	f.has_join_option = pick(2);
 	f.has_peer_port = pick(2);
 	f.has_fixed_port = pick(2) && f.has_peer_port;
+	f.has_cluster_id = pick(2);
+	f.can_only_join = pick(2) && f.has_join_option;
 	plan = startup_decide(&f);
+	IMPLIES(f.has_cluster_id && plan == STARTUP_BOOTSTRAP, f.has_state);
+	IMPLIES(f.has_cluster_id && plan == STARTUP_DISCOVER,
+	    f.has_saved_peers || f.can_only_join);
 	IMPLIES(f.verdict == INSPECT_HELD, plan == STARTUP_HOLD);
 	IMPLIES(f.verdict == INSPECT_BAD_STORE || f.verdict == INSPECT_BAD_LOG,
 	    plan == STARTUP_REPAIR);

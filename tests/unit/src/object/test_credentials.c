@@ -108,14 +108,15 @@ START_TEST(the_credentials_file_precedes_the_config_file)
 	    "aws_access_key_id = c\naws_secret_access_key = s");
 	OK(find());
 	ck_assert_str_eq(keys.id, "c");
-	ck_assert_str_eq(region = s3_profile_setting("region"), "config");
+	ck_assert_str_eq(
+	    region = s3_profile_setting(&opts, "region"), "config");
 	free(region);
 	write_file("credentials",
 	    "[default]\nregion = first\n"
 	    "aws_access_key_id = a\naws_secret_access_key = s");
 	OK(find());
 	ck_assert_str_eq(keys.id, "a");
-	ck_assert_str_eq(region = s3_profile_setting("region"), "first");
+	ck_assert_str_eq(region = s3_profile_setting(&opts, "region"), "first");
 	free(region);
 }
 END_TEST
@@ -133,7 +134,7 @@ START_TEST(an_unusable_profile_is_not_replaced_by_another_source)
 	FAILS(find(), TALLY_EPERM, "AWS_PROFILE is \"backup\"");
 	setenv("AWS_SHARED_CREDENTIALS_FILE", "config/file", 1);
 	FAILS(find(), TALLY_EPERM, "config/file");
-	ck_assert_ptr_null(s3_profile_setting("region"));
+	ck_assert_ptr_null(s3_profile_setting(&opts, "region"));
 }
 END_TEST
 
