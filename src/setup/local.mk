@@ -1,5 +1,5 @@
 if ENABLE_SERVER
-dist_pkgdata_DATA = %D%/tally.yaml %D%/tallyd.env
+dist_pkgdata_DATA = %D%/tally.yaml
 endif
 if INSTALL_UNITS
 dist_sbin_SCRIPTS =

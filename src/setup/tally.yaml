@@ -2,7 +2,8 @@
 #
 # `sudo tally reload` applies changes, and lists those that need
 # `sudo systemctl restart tallyd`. `sudo tally config` shows the values in use.
-# To form a cluster, see tallyd-setup(8).
+# The files conf.d/*.yaml override this one. tallyd-setup(8), which forms a
+# cluster, puts its settings there.
 
 # Members of the group "tally" can use the socket, with this role and within
 # the modes of the files. Root is always an administrator.
@@ -26,8 +27,8 @@ listen:
 #  key: /etc/tally/key.pem
 
 # Backups and the archive are on this machine, so they do not survive its loss.
-# Mount another disk on /var/backups/tally, or use S3 with the credentials in
-# /etc/tally/tallyd.env. See /usr/share/doc/tallyfs/RECOVERY.md.
+# Mount another disk on /var/backups/tally, or use a bucket with
+# `tallyd-setup init --s3`. See /usr/share/doc/tallyfs/RECOVERY.md.
 backup:
   dir: /var/backups/tally/backups
   # Daily at 02:00 UTC: a full backup, then six incremental ones.

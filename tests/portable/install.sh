@@ -12,6 +12,16 @@ require systemd-nspawn jq
 # run MACHINE SCRIPT: with the PATH of a login shell.
 run() { on "$1" sh -lec "$2"; }
 
+# add_tools MACHINE: the programs that the setup commands need from the host.
+add_tools() {
+	local root=$work/$1/root library
+	install -m 755 "$(command -v openssl)" "$(command -v jq)" "$root/usr/bin"
+	install -D -m 644 /etc/ssl/openssl.cnf "$root/usr/lib/ssl/openssl.cnf"
+	for library in $(ldd "$(command -v jq)" | awk '/libjq|libonig/ { print $3 }'); do
+		cp "$library" "$root$library"
+	done
+}
+
 step "two nodes form a cluster"
 for n in 1 2 3; do
 	create_machine $n
@@ -25,8 +35,9 @@ expect tally run db1 'stat -c %U /proc/$(systemctl show --value -p MainPID tally
 expect '' on db1 journalctl -q -p warning -u tallyd
 run db1 'tally set site/conf one'
 # Like sudo on RHEL, `on` has no /usr/local in its PATH.
-on db1 /usr/local/sbin/tallyd-setup init
-on db1 cat /var/lib/tally/secret | on db2 /usr/local/sbin/tallyd-setup join db1
+for name in db1 db2; do add_tools $name; done
+on db1 /usr/local/sbin/tallyd-setup init db1 db2
+on db1 /usr/local/sbin/tallyd-setup invite | on db2 /usr/local/sbin/tallyd-setup join
 expect one run db2 'tally get site/conf'
 run db1 'tally backup create first && systemctl start tally-drill.service'
 on db2 sh -c 'echo "misspelled: 1" >>/etc/tally/tally.yaml'
@@ -37,16 +48,17 @@ documented db1 mount
 expect one on db1 cat /srv/tally/keys/site/conf
 
 step "a host without a node mounts and mirrors"
-on db1 sed -i 's/#public:/public:/' /etc/tally/tally.yaml
+on db1 sed -i 's/#private: 127.0.0.1/private: 0.0.0.0/' /etc/tally/tally.yaml
 on db1 systemctl restart tallyd
 eventually run db1 'tally health'
 run db3 'tar -xf tallyfs-*.tar.gz && tallyfs-*/install && mkdir -p /etc/tally/mirror /srv/unit'
 expect_status 2 on db3 getent passwd tally
 run db1 'tally key create host' | run db3 'umask 077; cat >/etc/tally/key'
 etc=$work/db3/root/etc/tally
-printf '%s\n' TALLY_URL=http://db1:8080 TALLY_KEY=/etc/tally/key >"$etc/client.conf"
-printf '%s\n' PREFIX=site DIRECTORY=/srv/site TALLY_URL=http://db1:8080 TALLY_KEY=/etc/tally/key \
-	>"$etc/mirror/site.conf"
+printf '%s\n' TALLY_URL=https://db1:8081 TALLY_KEY=/etc/tally/key TALLY_CA=/etc/tally/ca.pem |
+	tee "$etc/mirror/site.conf" >"$etc/client.conf"
+printf '%s\n' PREFIX=site DIRECTORY=/srv/site >>"$etc/mirror/site.conf"
+on db1 cat /etc/tally/ca.pem >"$etc/ca.pem"
 on db3 systemctl enable --now tallyfs@srv-unit tally-mirror@site
 expect one on db3 cat /srv/site/conf
 run db3 'echo two >/srv/unit/keys/site/conf'
@@ -57,7 +69,7 @@ pid=$(on db1 systemctl show --value -p MainPID tallyd)
 expect_status 0 run db1 'tallyfs-*/install --server'
 expect_match 'Restart it on one node at a time'
 expect "$pid" on db1 systemctl show --value -p MainPID tallyd
-on db1 grep '^  public:' /etc/tally/tally.yaml
+on db1 grep '^  private:' /etc/tally/tally.yaml
 expect two on db1 cat /srv/tally/keys/site/conf
 
 step "a damaged copy or a full disk replaces nothing"
@@ -86,8 +98,7 @@ step "the setup commands connect a client"
 create_machine 4
 cp "$TEST_TARBALL"{,.sha256} "$work/db4/root/root"
 documented db4 tarball
-install -m 755 "$(command -v openssl)" "$work/db4/root/usr/bin"
-install -D -m 644 /etc/ssl/openssl.cnf "$work/db4/root/usr/lib/ssl/openssl.cnf"
+for name in db3 db4; do add_tools $name; done
 on db4 /usr/local/sbin/tallyd-setup init db4
 run db4 'tally backup verify --archive'
 run db3 'rm -r /etc/tally; tallyfs-*/install'
@@ -107,7 +118,7 @@ eventually run db3 'tally set a 1'
 run db3 'tally backup create first && test -d /var/backups/tally/backups'
 run db3 'tallyd -c /etc/tally/tally.yaml --check-config >/dev/null'
 refused 1 'systemd is not running' hidden 'tallyd-setup init'
-on db3 test ! -e /etc/tally/cluster.env
+on db3 test ! -e /etc/tally/conf.d
 expect_status 0 hidden 'tallyfs-*/install --remove'
 expect_match 'nothing was stopped'
 

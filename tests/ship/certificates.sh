@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # A cluster and a mount that were set up by hand, with a self-signed certificate,
-# work with the setup commands, and change to a private CA without an outage. A new
+# can invite clients, and change to a private CA without an outage. A new
 # cluster can use the administrator's own CA.
 set -eu
 . "${top_srcdir:?}/tests/ship/lib.sh"
@@ -44,14 +44,17 @@ step "an installation by hand"
 for n in 1 2 3 4; do new_node $n; done
 run db1 "cd /etc/tally; $leaf -addext subjectAltName=DNS:db1,DNS:db2,DNS:db3; chown tally: *.pem"
 on db1 tee /etc/tally/tally.yaml <<END
-listen: {public: "0.0.0.0:8080"}
+listen: {public: "0.0.0.0:8080", peer: "[::]:8082"}
 tls: {cert: /etc/tally/cert.pem, key: /etc/tally/key.pem}
 END
-on db1 tallyd-setup init
+on db1 systemctl restart tallyd
 for node in db2 db3; do
-	run $node 'ssh db1 tar -C /etc -c tally | tar -C /etc -x
-		ssh db1 cat /var/lib/tally/secret | tallyd-setup join db1 db2 db3'
+	run $node 'systemctl stop tallyd; find /var/lib/tally -mindepth 1 -delete
+		ssh -n db1 tar -C /etc -c tally | tar -C /etc -x
+		ssh -n db1 cat /var/lib/tally/secret | install -m 600 -o tally /dev/stdin /var/lib/tally/secret
+		echo "join: [db1:8082]" >>/etc/tally/tally.yaml; systemctl start tallyd'
 done
+eventually is_redundant on db1 tally
 create_client
 run ops 'mkdir /etc/tally /srv/unit; ssh -n db1 cat /etc/tally/cert.pem >/etc/tally/ca.pem
 	umask 077; ssh -n db1 tally key create ops >/etc/tally/key'
@@ -70,19 +73,14 @@ mounts_work first
 step "what would split the cluster or lock out its clients is refused"
 refused 1 'set up by hand' on db1 tallyd-setup init db1 db2 db3
 refused 1 'lock out the clients' on db1 tallyd-setup renew
-refused 1 'not valid for db4' join_through db1 db4
+refused 1 'was not set up' on db1 tallyd-setup invite
 
-step "invitations replace a node, and the key of the existing mounts"
-eventually is_redundant on db1 tally
-destroy db3
-new_node 3
-join_through db1 db3
-eventually is_redundant on db3 tally
-for directory in other unit; do
-	on db1 tallyd-setup invite --client ops | on ops tallyfs-setup /srv/$directory >"$work/setup"
-	grep 'key revoke' "$work/setup" | on db1 sh -e
-	mounts_work $directory
-done
+step "an invitation replaces the key of the existing mounts"
+on db1 tallyd-setup invite --client ops >"$work/invitation"
+refused 1 'fstab mounts' on ops tallyfs-setup /srv/other <"$work/invitation"
+on ops tallyfs-setup /srv/unit <"$work/invitation" >"$work/setup"
+grep 'key revoke' "$work/setup" | on db1 sh -e
+mounts_work unit
 expect unit on ops tally get a
 
 step "the cluster changes to a private CA"
@@ -105,6 +103,9 @@ for node in db3 db4; do
 done
 on db1 tally member remove db3-8082
 on db4 tallyd-setup init db3 db4
+on db3 mv /etc/tally/cert.pem /root
+refused 1 'not valid for db3' join_through db4 db3
+on db3 mv /root/cert.pem /etc/tally
 join_through db4 db3
 on db3 test ! -e /etc/tally/ca.key
 on db3 tally set a moved

@@ -75,7 +75,7 @@ machine.run("tally set during 2")
 
 # Without the volume, a daemon that is started by hand creates no empty store.
 machine.run("systemctl stop tallyd && umount /var/lib/tally")
-machine.run("timeout 60 tallyd; test $? = 1 && test -z \"$(ls -A /var/lib/tally)\"")
+machine.run("timeout 60 tallyd; test $? = 2 && test -z \"$(ls -A /var/lib/tally)\"")
 machine.power_off()
 
 machine = Machine("second")

@@ -167,6 +167,15 @@ is_healthy() {
 	on "$1" tally status | grep '^status  *healthy'
 }
 
+# Print the bucket's credentials in the form that doc/INSTALL.md shows.
+credentials() {
+	local example name
+	example=$(doc_block bucket-credentials)
+	while IFS='=' read -r name _; do
+		echo "$name=${!name}"
+	done <<<"$example"
+}
+
 # join_through MEMBER MACHINE [OPTION...]
 join_through() {
 	on "$1" tallyd-setup invite | on "$2" tallyd-setup join "${@:3}"

@@ -4,6 +4,7 @@ ship_tests = \
 	tests/ship/cluster.sh \
 	tests/ship/compose.sh \
 	tests/ship/dm_crypt.sh \
+	tests/ship/interrupted.sh \
 	tests/ship/kubernetes.sh \
 	tests/ship/lintian.sh \
 	tests/ship/migration.sh \
@@ -12,6 +13,7 @@ ship_tests = \
 	tests/ship/runbook.sh \
 	tests/ship/service.sh \
 	tests/ship/setup.sh \
+	tests/ship/small.sh \
 	$(END)
 EXTRA_DIST += $(ship_tests) tests/ship/dm_crypt.py tests/ship/fleet.sh \
 	tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare tests/ship/site.sh \

@@ -34,7 +34,8 @@ state() {
 	on "$1" sh -ec 'for tenant in default shop; do
 			tally -t $tenant dump; tally -t $tenant dump /blobs/
 		done
-		tally -t shop limits; tally events deploys; tally key list | cut -c 1-80' |
+		tally -t shop limits | grep -v ^churn | xargs
+		tally events deploys; tally key list | cut -c 1-80' |
 		grep -v '"type":"header"' | sha256sum
 }
 
@@ -67,7 +68,7 @@ new_machine 9 ops
 if [ -n "$s3" ]; then
 	minio_host=10.0.0.254
 	start_minio
-	env | grep ^AWS_ | as_alice db1 'sudo tallyd-setup init db1 db2 db3 --s3 s3://tally/old'
+	credentials | as_alice db1 'sudo tallyd-setup init db1 db2 db3 --s3 s3://tally/old'
 	on db1 sh -ec 'echo "blobs: {backend: s3, s3: \"s3://tally/blobs\"}" >>/etc/tally/tally.yaml
 		systemctl restart tallyd'
 else
@@ -118,7 +119,8 @@ done
 
 step "step 4: the restore"
 as_alice db1 'sudo tally restore --from tally.backup --data-dir /var/lib/tally
-	sudo tallyd-setup init'
+	grep -q "^  s3:" /etc/tally/tally.yaml || exec sudo tallyd-setup init
+	sudo cat /etc/tally/tallyd.env | sudo tallyd-setup init --s3 s3://tally/new'
 for name in db2 db3; do as_alice $name "first=db1; $(doc_block rejoin)"; done
 eventually is_redundant on db1 tally
 expect_equal "$(state db3)" "$before"

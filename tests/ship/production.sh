@@ -18,15 +18,6 @@ new_node() {
 	serve_ssh "db$1"
 }
 
-# Print the variables that the guide lists, with the values for our server.
-credentials() {
-	local example name
-	example=$(doc_block bucket-credentials)
-	while IFS='=' read -r name _; do
-		echo "$name=${!name}"
-	done <<<"$example"
-}
-
 check_node() {
 	eventually is_redundant on "$1" tally
 	expect_status 0 on "$1" tally backup status --archive
@@ -130,11 +121,11 @@ step "the replacement serves the API, and encrypts its backups"
 new_node 1 777
 runbook db1 replace
 check_node db1
-expect $'600\n600\n600\n600' on db1 stat -c %a /etc/tally/{backup.key,ca.key,key.pem,tallyd.env}
+expect $'600\n600\n600\n600' on db1 stat -c %a /etc/tally/{backup.key,ca.key,key.pem,s3-credentials}
 on db1 tally leader transfer db1
 eventually on db1 sh -c 'tally status | grep "^leader  *db1"'
 runbook db1 replaced
-on db1 test ! -e /var/backups/tally/backups
+expect '' on db1 find /var/backups/tally/backups -type f ! -name 'location-*'
 restore=(tally restore --from s3://my-bucket/production/replaced --data-dir restored)
 mapfile -t environment < <(credentials)
 refused 1 encrypted on ops env "${environment[@]}" "${restore[@]}"

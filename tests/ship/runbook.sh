@@ -74,10 +74,11 @@ on db3 apt-get install etcd-server etcd-client
 migration http://127.0.0.1:2379
 on db3 systemctl stop etcd prometheus
 
-on db2 sed -i '/^tls:/,/^$/d' /etc/tally/tally.yaml
+on db2 sed -i.tls '/^tls:/,+2d' /etc/tally/conf.d/00-setup.yaml
 runbook db2 restart
 eventually is_healthy db2
 compromise /var/lib/tally/secret http://127.0.0.1:8080
+on db2 mv /etc/tally/conf.d/00-setup.yaml{.tls,}
 
 step "upgrade and rollback"
 version=$(version_on db1)

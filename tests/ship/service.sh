@@ -21,7 +21,6 @@ grep -E 'schedule.*0 2 \* \* \*' "$work/config"
 grep -E 'max_bytes.*(4G|4294967296)' "$work/config"
 eventually sh_db 'tally archive cat | grep greeting'
 expect '' db journalctl -q -p warning -u tallyd
-expect 600 db stat -c %a /etc/tally/tallyd.env
 expect 644 db stat -c %a /usr/share/doc/tallyfs/HISTORY.md
 [ "$(db systemctl show --value -p MemoryMax tallyd)" != infinity ] || fail "no memory limit"
 expect_status 0 db systemd-analyze verify --man=no tallyd.service tallyd@a.service \

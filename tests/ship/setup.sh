@@ -37,12 +37,14 @@ done
 create_client
 minio_host=10.0.0.254
 start_minio
-env | grep ^AWS_ | tee "$work"/db{1,2}/root/root/credentials >/dev/null
+credentials | tee "$work"/db{1,2}/root/root/credentials >/dev/null
 init='tallyd-setup init db1 db2 --s3 s3://tally/site'
 
 step "init"
 on db1 tally set greeting hello
-on db1 sed -i 's/keep: 14/keep: 30/' /etc/tally/tally.yaml
+# Any style of YAML will do, since the file is never edited.
+yaml='{"backup": {"dir": "/var/backups/tally/backups", keep: 30}, archive: {enabled: yes}}'
+on db1 tee /etc/tally/tally.yaml <<<"$yaml"
 refusals db1 <<END
 first run.* init|tallyd-setup invite
 need listen.public|tallyd-setup invite --client ops
@@ -52,7 +54,7 @@ not a host name|tallyd-setup init db1,db2
 without a port|tallyd-setup init db1:8082
 without a port|tallyd-setup invite db1:443
 bad ip address|tallyd-setup init db1 10.0.0.300
-needs the hosts|tallyd-setup init --s3 s3://tally/site <credentials
+several profiles|cat credentials credentials | $init
 s3://BUCKET|tallyd-setup init db1 --s3 tally <credentials
 NoSuchBucket|tallyd-setup init db1 --s3 s3://absent/site <credentials
 SignatureDoesNotMatch|sed s/secret/typo/ credentials | $init
@@ -60,18 +62,20 @@ each line|cut -d = -f 2 credentials | $init
 must be run as root|runuser -u tally tallyd-setup init db1
 END
 # The service's user gains no rights through the files that it can change.
-on db1 chown tally /etc/tally/tallyd.env
+on db1 chown tally /etc/tally
 refusals db1 <<<'another user can change|tallyd-setup init db1'
-run db1 'cd /etc/tally; chown root tallyd.env; echo AWS_CONFIG_FILE=/var/tmp/aws >>tallyd.env
+run db1 'cd /etc/tally; chown root .; mkdir conf.d; echo "s3: {credentials_file: /var/tmp/aws}" >conf.d/a.yaml
 	printf "[default]\ncredential_process = touch /var/tmp/ran\n" | runuser -u tally tee /var/tmp/aws'
 refusals db1 <<<"credential_process|$init"
 expect tally on db1 stat -c %U /var/tmp/ran
-on db1 sed -i /^AWS_CONFIG_FILE/d /etc/tally/tallyd.env
+on db1 rm /etc/tally/conf.d/a.yaml
 on db1 systemd-run --unit other --socket-property ListenStream=8080 true
 refusals db1 <<<'already in use|tallyd-setup init db1'
 on db1 systemctl stop other.socket
-run db1 'tallyd-setup init db1 db2'
-eventually is_healthy db1
+run db1 'echo "archive: {dir: /var/backups/tally/shut}" >/etc/tally/conf.d/a.yaml
+	install -d -o tally /var/backups/tally/shut; tallyd-setup init db1 db2; chmod 500 /var/backups/tally/shut/*/'
+refused 1 'the archive fails: .*denied' on db1 sh -c 'tally set more 1; tallyd-setup init'
+run db1 'rm /etc/tally/conf.d/a.yaml; tallyd-setup init db1 db2'
 keys=$(on db1 sha256sum /etc/tally/{backup.key,ca.key,ca.pem})
 run db1 "sed 's/=\(.*\)/=\"\1\"\r/; s/^/export /' credentials | $init"
 run db1 "$init"
@@ -79,7 +83,10 @@ expect "$keys" on db1 sha256sum /etc/tally/{backup.key,ca.key,ca.pem}
 on db1 tally config | grep '^backup.keep  *30 '
 on db1 openssl verify -x509_strict -purpose sslserver -attime $((EPOCHSECONDS - 3600)) \
 	-CAfile /etc/tally/ca.pem /etc/tally/cert.pem
-eventually is_healthy db1
+expect "$yaml" on db1 cat /etc/tally/tally.yaml
+run db1 'echo "advertise: db1:8082" >/etc/tally/conf.d/a.yaml'
+refusals db1 <<<'move them to .*local.yaml|tallyd-setup invite'
+on db1 mv /etc/tally/conf.d/{a,local}.yaml
 
 step "join"
 for machine in db2 ops; do invite $machine node; done
@@ -90,8 +97,10 @@ input is empty|tallyd-setup join
 not a complete invitation|head -n -1 node | tallyd-setup join
 not a complete invitation|tallyd-setup join <credentials
 is for tallyfs-setup|tallyd-setup join <client
-already has the hosts|tallyd-setup join db1 <node
-host is a node|tallyfs-setup /srv/tally <client
+supply the saved settings|tallyd-setup restore
+is not the output of|tallyd-setup restore <node
+was not set up|tallyd-setup takeover
+node of another cluster|tallyfs-setup /srv/tally <client
 END
 run db2 'tallyd-setup init db1 db2; tally set precious data; cp /etc/tally/backup.key own.key'
 refusals db2 <<<'has data.*--force|tallyd-setup join <node'
@@ -99,6 +108,9 @@ run db2 '(echo Welcome; sed "s/$/\r/" node) | tallyd-setup join --force'
 run db2 'cmp own.key /etc/tally/replaced-*/backup.key'
 expect "$keys" on db2 sha256sum /etc/tally/{backup.key,ca.key,ca.pem}
 expect hello on db2 tally get greeting
+on db2 test ! -e /etc/tally/conf.d/local.yaml
+eventually is_healthy db1
+run db2 'tallyfs-setup /srv/tally <client; grep hello /srv/tally/keys/greeting'
 for node in db1 db2; do
 	before=$(state $node)
 	join_through db1 $node --force | grep 'already a member'
@@ -155,7 +167,7 @@ invite ops owned --client ops --owner daemon
 invite ops renamed --client app --backups
 invite ops next --client ops --backups
 run ops 'sed -i "1i TALLY_URL=http://127.0.0.1:1" /etc/tally/client.conf # a later line overrides it
-	mkdir outage; printf "#!/bin/sh\n[ \$1 != lock ] && /usr/bin/tally \"\$@\"\n" >outage/tally
+	mkdir outage; printf "#!/bin/sh\n[ \"\$2\" != lock ] && /usr/bin/tally \"\$@\"\n" >outage/tally
 	chmod +x outage/tally; mkdir full; ln -s /bin/false full/sync'
 refusals ops <<'END'
 cannot write to /etc/tally|PATH=/root/full:$PATH tallyfs-setup /srv/tally <next
@@ -167,6 +179,7 @@ key revoke [0-9a-f]|tallyfs-setup /root <next
 would lose these locks|flock /srv/tally/keys/job tallyfs-setup /srv/tally <next
 would lose these locks|flock /srv/tally/blobs/job tallyfs-setup /srv/tally <next
 would lose these locks|tally lock job -- tallyfs-setup /srv/tally <next
+would lose these locks|tally lock job -- unshare --uts sh -c 'hostname new; tallyfs-setup /srv/tally <next'
 END
 on ops sed -i 1d /etc/tally/client.conf
 run ops 'chgrp daemon /etc/tally/key; chmod 640 /etc/tally/key'
@@ -175,15 +188,6 @@ on db1 tally --json key list |
 	jq -e '[.keys[] | select(.key_name == "ops" and .state == "active")] | length == 1'
 expect hello on ops runuser -u daemon tally get greeting
 run ops 'echo after >/srv/tally/backups/new'
-
-step "a change of the addresses is interrupted"
-invite ops moved --client ops --backups db1
-before=$(on ops systemctl show -p MainPID tallyfs@srv-tally)
-run ops 'mkdir bin; printf "#!/bin/sh\n[ \$1 != /etc/tally ] || kill \$PPID\n" >bin/sync
-	chmod +x bin/sync; PATH=/root/bin:$PATH tallyfs-setup /srv/tally <moved || :
-	tallyfs-setup /srv/tally <moved'
-[ "$(on ops systemctl show -p MainPID tallyfs@srv-tally)" != "$before" ] ||
-	fail "the mount has the previous addresses"
 
 step "each kind of key mounts, also with new addresses"
 on ops install -d -o daemon /srv/tally/keys/app
@@ -206,16 +210,8 @@ for n in 3 4; do
 	install_packages db$n
 done
 for node in db1 db2 db3; do on $node systemctl stop tallyd; done
-on db1 cat settings.tar | on db3 tar -C /etc -x
-run db3 'find /var/lib/tally -mindepth 1 -delete
-	tally restore --from s3://tally/site-2 --data-dir /var/lib/tally; tallyd-setup init'
-
-step "a join is interrupted while its daemon is stopped"
-on db3 tallyd-setup invite >"$work/db4/root/root/node"
-run db4 'mkdir bin; printf "#!/bin/sh\nkill \$PPID; exec /usr/bin/install \"\$@\"\n" >bin/install
-	sed -i "2s/^/systemctl -q is-active tallyd || /" bin/install; chmod +x bin/install
-	PATH=/root/bin:$PATH tallyd-setup join <node || :
-	tallyd-setup join <node'
+on db1 cat settings.tar | on db3 tallyd-setup restore
+join_through db3 db4
 
 step "invitations follow the members, in the form that init was given"
 on db3 tallyd-setup invite --client app --read-only | on ops tallyfs-setup /srv/tally

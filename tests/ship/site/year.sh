@@ -185,7 +185,8 @@ bucket_outage() {
 certificate() {
 	run db2 'cd /etc/tally
 		openssl req -x509 -key key.pem -CA ca.pem -CAkey ca.key -days 5 -subj /CN=db2 \
-			-addext subjectAltName=DNS:db1,DNS:db2 -out cert.pem
+			-addext "subjectAltName=$(openssl x509 -in cert.pem -noout -ext subjectAltName |
+				sed "1d; s/ Address//g")" -out cert.pem
 		tally reload'
 	raises TallyCertificateExpiring db2
 	on db2 tally status | grep 'certificate on db2'
@@ -278,10 +279,8 @@ cluster_lost() {
 		install_node "$host"
 	done
 	raises TallyNodeDown
-	on ops1 cat tally-settings.tar | on db1 tar -C /etc -x
-	runbook db1 set-aside
-	runbook db1 bucket-restore
-	on db1 tallyd-setup init
+	on ops1 cat tally-settings.tar | put db1 /root/tally-settings.tar
+	runbook db1 restore-site
 	for host in db2 db3; do runbook $host rejoin first=db1; done
 	runbook db1 wait
 	on db1 tally chown 2000:2000 /cache/
