@@ -429,7 +429,7 @@ START_TEST(informational_options_print)
 	    ARGS("-c", fix_file, "-D", "/d", "-s", "/s", "--check-config"));
 	(void)snprintf(want, sizeof(want),
 	    "# from %s\nnode_id: 0 # default\nname: \"\" # default\n"
-	    "data_dir: \"/d\" # flag\n",
+	    "cluster_id: \"\" # default\ndata_dir: \"/d\" # flag\n",
 	    fix_file);
 	ck_assert_int_eq(strncmp(text, want, strlen(want)), 0);
 	ck_assert_ptr_nonnull(

@@ -171,6 +171,7 @@ void node_boot(struct world *w, struct node *n, enum restart_cause cause)
 		break;
 	case STARTUP_REFUSE_LOST_LOG:
 	case STARTUP_REFUSE_OWN_DATA:
+	case STARTUP_REFUSE_NO_DATA:
 		break;
 	}
 }
