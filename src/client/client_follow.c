@@ -181,7 +181,6 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	tally_buf_reset(&w->line);
 	tally_resume_begin(&w->resume, f->from);
 	call.target = (const char *)target.p;
-	call.outlasts_distrust = w->has_begun;
 	err = target.err ? TALLY_ENAMETOOLONG
 			 : tally_stream(w->t, &call, on_part, w, a);
 	/* No line arrived: resume from the revision in the response header. */
@@ -234,6 +233,12 @@ int tally_follow(
 			err = tally_fail(&a->error, TALLY_ERANGE,
 			    "the data at %s was rolled back or replaced",
 			    tally_source(t));
+		/* A refused certificate is an outage, since either side's file
+		 * may be replaced soon. A refused API key has a status. */
+		if (w.has_begun && err == TALLY_EAUTH && !a->status) {
+			on_retry(err, a->error.text, &w);
+			err = TALLY_ECONN;
+		}
 		w.has_begun |= !err || a->status / 100 == 2;
 	}
 	tally_buf_fini(&w.line);
