@@ -52,7 +52,7 @@ groups:
 
       - alert: TallyAlarm
         expr: |
-          max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted|backup_lost|backup_corrupt|archive_hole|history_window"})
+          max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|rolled_back|chunk_lost|blob_dir|blob_disk_full|store_deleted|backup_lost|backup_corrupt|archive_hole|history_window"})
             unless on (job, kind) (tally_alarm{kind=~"lagging|keys_refused"} and on (job) tally:cannot_write)
         for: 10m
         labels: {severity: warning}
@@ -184,7 +184,7 @@ groups:
   - name: tally-storage
     rules:
       - alert: TallyStorageFailure
-        expr: max by (job, name, kind) (tally_alarm{kind=~"disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted"})
+        expr: max by (job, name, kind) (tally_alarm{kind=~"disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|rolled_back|chunk_lost|blob_dir|blob_disk_full|store_deleted"})
         for: 1m
         labels: {severity: critical}
         annotations:

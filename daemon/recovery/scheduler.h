@@ -35,8 +35,9 @@ int scheduler_check_change(struct host *h, enum location_kind kind,
     const struct tally_dir *dir, bool will_store,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Use this node's locations as they are now, and forget the backups that they
- * lack. *out_has_accepted is false if nothing was missing. Fails with a system
- * error if a directory cannot be examined or marked. Blocks. */
+ * lack, and a rollback. *out_has_accepted is false if nothing was missing.
+ * Fails with a system error if a directory cannot be examined or marked, and
+ * with TALLY_EUNKNOWN if the cluster takes no writes. Blocks. */
 int scheduler_accept(struct host *h, bool *out_has_accepted,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Return the branch on which the cluster has agreed; see repo/repo.h. */

@@ -13,7 +13,8 @@
  *
  * The cluster's own row has its branch. Any node may propose the next one, but
  * all use only the stored one, so they agree. A rollback takes the row back
- * too.
+ * too. From the start of a branch until the operator accepts the rollback, the
+ * row's revision is the last one that was archived on the branch before.
  */
 #include <config.h>
 
@@ -23,6 +24,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/log.h"
 #include "base/thread.h"
 #include "fsm/query.h"
 
@@ -271,8 +273,12 @@ static void follow_cluster(struct repo_scheduler *sched)
 	struct head_copy *c = &sched->heads.cluster;
 
 	c->known = c->stored;
-	if (v->next_branch && v->branch == c->stored.branch)
+	if (v->next_branch && v->branch == c->stored.branch) {
 		c->known.branch = v->next_branch;
+		c->known.revision = v->branch_end;
+	} else if (sched->heads.accepted_branch == c->stored.branch) {
+		c->known.revision = 0;
+	}
 }
 
 /* --- Proposing */
@@ -423,4 +429,25 @@ void scheduler_record_backup(struct host *h, const struct manifest *m)
 		(void)tally_cond_wait_ms(
 		    &sched->changed, &sched->lock, RECORD_MS);
 	scheduler_unlock(sched);
+}
+
+int heads_accept_rollback(
+    struct repo_scheduler *sched, bool *has_accepted, struct tally_errmsg *msg)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + RECORD_MS;
+	const struct head *row = &sched->heads.cluster.stored;
+
+	if (!row->revision)
+		return 0;
+	*has_accepted = true;
+	sched->heads.accepted_branch = row->branch;
+	heads_hurry(sched);
+	while (row->revision && tally_clock_mono_ms() < until_ms)
+		(void)tally_cond_wait_ms(
+		    &sched->changed, &sched->lock, RECORD_MS);
+	if (row->revision)
+		return tally_fail(msg, TALLY_EUNKNOWN,
+		    "the cluster has not yet recorded that the rollback is accepted; see `tally status`");
+	tally_log(TALLY_LOG_WARN, "accepted the rollback of the data", F_END);
+	return 0;
 }

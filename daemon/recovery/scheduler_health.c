@@ -351,6 +351,24 @@ static void watch_backups(struct repo_scheduler *sched)
 	    r->bytes + (last != p ? last->report.bytes : 0));
 }
 
+static void watch_rollback(const struct repo_scheduler *sched)
+{
+	const uint64_t archived = sched->heads.cluster.stored.revision;
+	const struct scheduled_location *p = sched->archiver.place;
+	const bool is_named = p && p->report.superseded_count == 1;
+
+	if (archived)
+		alarm_raise(ALARM_ROLLED_BACK,
+		    "the cluster has returned to older data, and may repeat numbers that it has given out; "
+		    "its archive had reached revision %" PRIu64 " in %s%s",
+		    archived,
+		    is_named ? "timeline "
+			     : "a timeline that `tally backup status` lists",
+		    is_named ? p->report.superseded.s : "");
+	else
+		alarm_clear(ALARM_ROLLED_BACK);
+}
+
 /* --- Scrubbing */
 
 static void find_defect(const struct repo_scheduler *sched,
@@ -414,6 +432,7 @@ void health_update(struct repo_scheduler *sched)
 	if (sched->archiver.place)
 		watch_archive(sched);
 	watch_backups(sched);
+	watch_rollback(sched);
 	if (sched->health.scrub_ms)
 		watch_scrub(sched);
 }

@@ -91,6 +91,7 @@ struct heads {
 	bool is_loaded;
 	uint64_t loaded_index;
 	struct head_copy member, cluster;
+	uint32_t accepted_branch;       /* by the operator, on this node */
 	char newest[BACKUP_ID_LEN + 1]; /* of all members */
 	struct proposal proposal;
 	bool is_proposing;
@@ -199,6 +200,10 @@ bool heads_are_settled(const struct repo_scheduler *sched);
 uint64_t heads_revision(const struct repo_scheduler *sched);
 /* Return another member that has recorded another key than this node, or 0. */
 uint64_t heads_other_key(const struct repo_scheduler *sched);
+/* If a rollback awaits that, record that it is accepted, and set *has_accepted.
+ * Releases the lock while it waits. Fails with TALLY_EUNKNOWN. */
+int heads_accept_rollback(struct repo_scheduler *sched, bool *has_accepted,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Update the lag, the alarms and the metrics. */
 void health_update(struct repo_scheduler *sched);

@@ -196,9 +196,12 @@ static int accept_location(struct host *h, enum location_kind kind,
 int scheduler_accept(
     struct host *h, bool *out_has_accepted, struct tally_errmsg *msg)
 {
-	int err = 0;
+	struct repo_scheduler *sched = scheduler_lock(h);
+	int err;
 
 	*out_has_accepted = false;
+	err = heads_accept_rollback(sched, out_has_accepted, msg);
+	scheduler_unlock(sched);
 	for (enum location_kind kind = 0; !err && kind < LOCATION_KINDS; kind++)
 		err = accept_location(h, kind, out_has_accepted, msg);
 	return err;

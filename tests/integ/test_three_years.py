@@ -213,6 +213,9 @@ def roll_back_all_nodes(life):
         node.wipe()
         (node.dir / "snapshot").rename(node.data)
     life.start()
+    wait_for(lambda: all(any(a.startswith("rolled_back") for a in node.api.get("/status")["alarms"])
+                         for node in life.cluster), "the alarm on every node")
+    life.tally("backup", "accept")
     life.check("the rollback")
     assert life.restore("--timeline", timeline["timeline_id"]) == abandoned
     life.pass_months(12)

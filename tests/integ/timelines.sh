@@ -44,12 +44,37 @@ diverge() {
 	stop_daemon
 }
 
+names_the_timeline() { tally status | tr -s '\n ' ' ' | grep "rolled_back.*in timeline $old"; }
+
+accept_rollback() {
+	wait_for names_the_timeline
+	expect_status 1 tally status --check
+	tally backup accept | grep accepted
+	tally status --check
+}
+
+test_a_rollback_is_reported_until_it_is_accepted() {
+	diverge
+	start copy
+	tally set k third
+	wait_for has_alarm rolled_back
+	wait_for is_archived
+	stop_daemon
+	start copy
+	accept_rollback
+	stop_daemon
+	start copy
+	wait_for is_archived
+	tally status --check
+	tally backup accept | grep 'not rolled back'
+}
+
 test_a_rollback_without_a_write_begins_a_timeline() {
 	diverge
 	start copy
 	latest=$(tally backup create)
 	wait_for is_archived
-	tally status --check
+	accept_rollback
 	prints "$old" timeline superseded
 	prints "$latest" manifest latest .id
 	restores first

@@ -73,6 +73,17 @@ check() {
 		cat verdict; [ \$s = $2 ]; grep -q '$3' verdict"
 }
 
+return_to_snapshot() {
+	local timeline
+	eventually archived db1
+	run db1 'systemctl stop tallyd; rm -r /var/lib/tally; mv /root/snapshot /var/lib/tally
+		systemctl start tallyd; tally set number 0'
+	check db1 1 'timeline [0-9a-f]\{8\}'
+	on db1 grep 'tallyd-setup restore --force' verdict
+	timeline=$(on db1 grep -Po -m 1 'timeline \K[0-9a-f]{8}' verdict)
+	on db1 sh -ec "$(doc_block restore-timeline | sed "s/f361f935/$timeline/")" </dev/null
+}
+
 bucket() { s3_curl 'my-bucket?list-type=2'; }
 
 minio_host=10.0.0.254
@@ -111,6 +122,13 @@ refused 1 'not found.*nothing was changed' run db1 'tallyd-setup restore yesterd
 run db1 'tallyd-setup restore'
 keeps_counting
 refused 1 'has data' run db1 'tallyd-setup restore'
+
+step "it returns to a snapshot, says so, and gets its writes back"
+paused run db1 'systemctl stop tallyd; cp -a /var/lib/tally /root/snapshot; systemctl start tallyd'
+keeps_counting
+paused return_to_snapshot
+keeps_counting
+check db1 0 healthy
 
 step "a rehearsal touches nothing, and a restore beside production is refused"
 old=$work/old-settings.tar

@@ -50,7 +50,7 @@ static void on_accepted(struct job *j)
 	json_str(&r->json, "message",
 	    call->has_accepted
 		? "accepted the loss; now take a backup with `tally backup create`"
-		: "this node misses neither a volume nor a backup");
+		: "this node misses neither a volume nor a backup, and was not rolled back");
 	request_finish(r, reply_json_line(r));
 }
 

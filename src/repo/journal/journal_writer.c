@@ -552,8 +552,10 @@ static int on_diverged(struct journal_writer *w, const struct writer_facts *f,
 		return tally_fail(msg, TALLY_ESTALE,
 		    "another copy of this cluster writes there; "
 		    "stop that and restart this node, or give this copy its own cluster ID with `tally recover`");
-	if (f->now_ms - w->diverged_ms >= WATCH_MS)
+	if (f->now_ms - w->diverged_ms >= WATCH_MS) {
 		v->next_branch = w->free_branch;
+		v->branch_end = branch_end(w);
+	}
 	return tally_fail(msg, TALLY_ESTALE,
 	    "this node's data was rolled back; a new timeline is about to begin");
 }

@@ -95,6 +95,7 @@ struct writer_view {
 	bool is_behind;
 	uint32_t branch;      /* that it writes */
 	uint32_t next_branch; /* that it asks for, or 0 */
+	uint64_t branch_end;  /* then: the last revision of the other history */
 };
 
 struct journal_writer;

@@ -239,6 +239,7 @@ static void report_others(struct retention_worker *worker)
 			    "another copy of this cluster has written timeline %s; "
 			    "if this is the real cluster, stop that copy and run `tally backup prune --from %s --timeline %s`",
 			    name.s, worker->repo->location, name.s);
+		r->superseded_count += !s->is_divergent;
 		if (!s->is_divergent && s->inventory.bytes > largest) {
 			largest = s->inventory.bytes;
 			r->superseded = name;

@@ -49,6 +49,7 @@ struct retention_report {
 	/* The oldest base, or else backup: a time that has certainly come. */
 	tally_nsec oldest_ns;
 	struct timeline_name superseded; /* the largest such timeline, or "" */
+	size_t superseded_count;
 	tally_nsec
 	    divergence_ns; /* when the latest divergent timeline began, or 0 */
 

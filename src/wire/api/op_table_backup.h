@@ -207,9 +207,10 @@ OP_NO_ARGS(backup_accept,
     .routes = {V1 "admin/accept-backup-loss"}, .methods = OP_POST,
     .role = OP_ADMIN, .cli = "backup accept",
     .ctl = "ctl/accept-backup-loss",
-    .help = "continue without a missing backup volume or backup",
+    .help = "accept a rollback, or the loss of a backup or its volume",
     .details = "This node forgets the volume that is not mounted and the backup that has disappeared, "
         "and uses its locations as they are now. "
+        "This also ends the alarm rolled_back. "
         "Nothing is deleted.",
     .result = "{status, message}")
 
