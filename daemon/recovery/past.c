@@ -79,7 +79,8 @@ static int relate(struct host *h, const uint8_t *cluster, uint64_t revision,
 		return err;
 	err = store_get_ancestry(t, &a);
 	store_abort(t);
-	store_ancestry_add(&a, store_cluster_id(h->opts.store), UINT64_MAX);
+	store_ancestry_add(
+	    &a, store_cluster_id(h->opts.store), UINT64_MAX, STORE_BRANCH_LAST);
 	*out = PAST_FOREIGN;
 	for (size_t i = 0; i < a.count; i++)
 		if (memcmp(a.items[i], cluster, STORE_CLUSTER_ID_LEN) == 0)

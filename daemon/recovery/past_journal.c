@@ -50,8 +50,8 @@ int past_walk_journal(struct host *h, struct past_journal *order,
 	if (!err)
 		err = catalog_load(w.repo, &w.catalog, msg);
 	for (size_t i = a->count; !err && i-- > 0;) {
-		const uint32_t branch =
-		    catalog_last_branch(&w.catalog, a->items[i]);
+		const uint32_t branch = store_ancestor_branch(
+		    a, i, catalog_last_branch(&w.catalog, a->items[i]));
 		struct timeline_summary *list;
 		const size_t count =
 		    catalog_timelines(&w.catalog, a->items[i], &list);

@@ -295,7 +295,8 @@ static void add_ancestor(const char *path, struct store_ancestry *a)
 
 	(void)!store_verify(path, false, &old, NULL);
 	if (!sodium_is_zero(old.cluster_id, sizeof(old.cluster_id)))
-		store_ancestry_add(a, old.cluster_id, UINT64_MAX);
+		store_ancestry_add(
+		    a, old.cluster_id, UINT64_MAX, STORE_BRANCH_LAST);
 }
 
 static int salvage_copy(

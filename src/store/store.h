@@ -224,12 +224,16 @@ int store_revision_jump_now(struct store *s) TALLY_MUST_CHECK;
 
 enum {
 	STORE_ANCESTORS_MAX = 16,
-	STORE_ANCESTOR_LEN = STORE_CLUSTER_ID_LEN + 8
+	STORE_ANCESTOR_LEN = STORE_CLUSTER_ID_LEN + 8 + 4
 };
 
+/* A store that is recovered continues the last branch of its cluster. */
+#define STORE_BRANCH_LAST UINT32_MAX
+
 /* The clusters from which a store was restored or recovered, newest first. An
- * item is a cluster id and the le64 last revision that the store has from it,
- * which is UINT64_MAX until the revision jump. */
+ * item is a cluster id; the le64 last revision that the store has from it,
+ * which is UINT64_MAX until the revision jump; and the le32 branch of that
+ * revision (repo/repo.h). */
 struct store_ancestry {
 	size_t count;
 	uint8_t items[STORE_ANCESTORS_MAX][STORE_ANCESTOR_LEN];
@@ -238,8 +242,8 @@ struct store_ancestry {
 int store_get_ancestry(
     struct store_txn *t, struct store_ancestry *out) TALLY_MUST_CHECK;
 /* Add the newest ancestor. This may drop the oldest. */
-void store_ancestry_add(
-    struct store_ancestry *a, const uint8_t *cluster_id, uint64_t last);
+void store_ancestry_add(struct store_ancestry *a, const uint8_t *cluster_id,
+    uint64_t last, uint32_t branch);
 /* Decode as many whole items as fit. */
 void store_ancestry_decode(struct tally_bytes in, struct store_ancestry *out);
 
@@ -253,6 +257,16 @@ static inline uint64_t store_ancestor_last(
     const struct store_ancestry *a, size_t i)
 {
 	return get_le64(a->items[i] + STORE_CLUSTER_ID_LEN);
+}
+
+/* Return the ancestor's branch, given its last one. */
+static inline uint32_t store_ancestor_branch(
+    const struct store_ancestry *a, size_t i, uint32_t last)
+{
+	const uint32_t branch =
+	    get_le32(a->items[i] + STORE_CLUSTER_ID_LEN + 8);
+
+	return branch == STORE_BRANCH_LAST ? last : branch;
 }
 
 /* --- the lineage (wire/record/lineage.h). A loaded store begins with an empty

@@ -15,13 +15,14 @@ void store_ancestry_decode(struct tally_bytes in, struct store_ancestry *out)
 		memcpy(out->items, in.p, out->count * STORE_ANCESTOR_LEN);
 }
 
-void store_ancestry_add(
-    struct store_ancestry *a, const uint8_t *cluster_id, uint64_t last)
+void store_ancestry_add(struct store_ancestry *a, const uint8_t *cluster_id,
+    uint64_t last, uint32_t branch)
 {
 	a->count += a->count < STORE_ANCESTORS_MAX;
 	memmove(a->items + 1, a->items, (a->count - 1) * STORE_ANCESTOR_LEN);
 	memcpy(a->items[0], cluster_id, STORE_CLUSTER_ID_LEN);
 	put_le64(a->items[0] + STORE_CLUSTER_ID_LEN, last);
+	put_le32(a->items[0] + STORE_CLUSTER_ID_LEN + 8, branch);
 }
 
 int store_get_ancestry(struct store_txn *t, struct store_ancestry *out)

@@ -233,8 +233,8 @@ int store_salvage(const char *path, struct store *to, struct store_salvage *s)
 	}
 	s->ancestry = c.file.ancestry;
 	if (c.file.has_cluster_id)
-		store_ancestry_add(
-		    &s->ancestry, c.file.info.cluster_id, UINT64_MAX);
+		store_ancestry_add(&s->ancestry, c.file.info.cluster_id,
+		    UINT64_MAX, STORE_BRANCH_LAST);
 	copier_set_state(&c);
 	return store_commit(c.txn);
 }

@@ -323,7 +323,7 @@ static int store_descend(struct store *s, struct store_txn *t)
 	struct store_ancestry a;
 	int err = store_get_ancestry(t, &a);
 
-	store_ancestry_add(&a, s->cluster_id, UINT64_MAX);
+	store_ancestry_add(&a, s->cluster_id, UINT64_MAX, STORE_BRANCH_LAST);
 	return err ? err : store_put_ancestry(t, &a);
 }
 

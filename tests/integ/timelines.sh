@@ -94,6 +94,28 @@ test_a_rollback_without_a_write_begins_a_timeline() {
 	restores first
 }
 
+# Both timelines have that revision.
+test_a_restored_cluster_inherits_the_timeline_that_it_came_from() {
+	diverge
+	start copy
+	wait_for has_alarm rolled_back
+	revision=$(tally --json set k third | jq .revision)
+	wait_for is_archived
+	live=$(timeline live)
+	cluster=$(tally --json status | jq -r .cluster_id)
+	stop_daemon
+	for pair in "second:$old" "third:$live"; do
+		mkdir "$pair"
+		tally restore --from repo --cluster "$cluster" --timeline "${pair#*:}" -D "$pair/data"
+		start "$pair"
+		tally set k later
+		prints "${pair%:*}" tally get --at "$revision" k
+		wait_for is_archived
+		tally status --check
+		stop_daemon
+	done
+}
+
 test_a_timeline_from_before_the_key_is_called_not_encrypted() {
 	diverge
 	make_secret key

@@ -525,7 +525,7 @@ static int replay(struct repo *r, const struct repo_choice *choice,
 	if (choice->time_ns)
 		p->point.time_ns = choice->time_ns;
 	store_ancestry_add(&p->point.ancestry, base->timeline.cluster,
-	    p->point.state.revision);
+	    p->point.state.revision, base->branch);
 	*out = &p->point;
 	return 0;
 }

@@ -937,7 +937,9 @@ static int search_lineage(struct search *s)
 
 		memcpy(older.cluster, a->items[i], sizeof(older.cluster));
 		s->choice->revision_max = store_ancestor_last(a, i);
-		if (!(err = find_branch(&older)))
+		err = find_branch(&older);
+		older.branch = store_ancestor_branch(a, i, older.branch);
+		if (!err)
 			err = search_one(&older);
 		s->is_found = older.is_found;
 	}

@@ -244,6 +244,19 @@ static bool has_valid_names(const struct manifest *m)
 	       !tally_path_check_tenant(tally_bytes_str(m->tenant));
 }
 
+/* The items of 0.13.0 have no branch. */
+static void decode_old_ancestry(
+    struct tally_bytes in, struct store_ancestry *out)
+{
+	const size_t len = STORE_CLUSTER_ID_LEN + 8;
+
+	out->count = 0;
+	for (size_t i = in.len / len; i-- > 0;)
+		store_ancestry_add(out, in.p + i * len,
+		    get_le64(in.p + i * len + STORE_CLUSTER_ID_LEN),
+		    STORE_BRANCH_LAST);
+}
+
 int manifest_decode(
     struct tally_bytes bytes, struct manifest *m, struct tally_bytes *out_known)
 {
@@ -272,7 +285,10 @@ int manifest_decode(
 		return TALLY_ECORRUPT;
 	if (!has_valid_names(m) || store_state_decode(state, &m->state))
 		return TALLY_ECORRUPT;
-	store_ancestry_decode(ancestry, &m->ancestry);
+	if (m->is_old)
+		decode_old_ancestry(ancestry, &m->ancestry);
+	else
+		store_ancestry_decode(ancestry, &m->ancestry);
 	return 0;
 }
 
@@ -306,9 +322,12 @@ int manifest_load(struct repo *r, struct manifest *m, struct tally_buf *known,
 	err = repo_get(r, m->is_base ? &m->timeline : NULL, name.s, &raw, &why);
 	m->stored_size = r->stored.len;
 	/* A corrupt head must not assign the backup to another timeline. */
-	if (!m->is_base && (!err || err == TALLY_EAUTH) &&
-	    !frame_peek(tally_buf_bytes(&r->stored), &head))
-		m->timeline = head.timeline;
+	if ((!err || err == TALLY_EAUTH) &&
+	    !frame_peek(tally_buf_bytes(&r->stored), &head)) {
+		m->is_old = head.version == FRAME_VERSION_OLD;
+		if (!m->is_base)
+			m->timeline = head.timeline;
+	}
 	if (!err && manifest_decode(tally_buf_bytes(&raw), m, &names))
 		err = tally_fail(&why, TALLY_ECORRUPT,
 		    "%s is corrupt: it is malformed", name.s);

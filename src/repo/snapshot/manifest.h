@@ -64,6 +64,7 @@ struct manifest {
 	/* Otherwise the manifest could not be read, and only id and is_base
 	 * are set, and an unauthenticated timeline, which may be zero. */
 	bool is_trusted;
+	bool is_old;     /* written by 0.13.0 or earlier */
 	uint32_t branch; /* of its timeline */
 	/* It is unreadable only because the reader has a key,
 	 * and it has none. */

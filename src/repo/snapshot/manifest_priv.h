@@ -19,7 +19,8 @@ bool manifest_parse_name(const char *name, struct manifest *out);
 /* known holds the names of the cluster's other manifests, each with a NUL. */
 void manifest_encode(
     const struct manifest *m, struct tally_bytes known, struct tally_buf *out);
-/* Decode into m, whose id and is_base are set. Returns 0 or TALLY_ECORRUPT. */
+/* Decode into m, whose id, is_base and is_old are set. Returns 0 or
+ * TALLY_ECORRUPT. */
 int manifest_decode(struct tally_bytes in, struct manifest *m,
     struct tally_bytes *out_known) TALLY_MUST_CHECK;
 /* Read the manifest whose name is set in m, and append its known names to

@@ -148,8 +148,8 @@ int snapshot_point_open(struct repo *r, const struct manifest *m,
 		.get_chunk = point_get_chunk,
 		.close = point_close};
 	(void)snprintf(p->point.name, sizeof(p->point.name), "%s", m->id);
-	store_ancestry_add(
-	    &p->point.ancestry, m->timeline.cluster, m->state.revision);
+	store_ancestry_add(&p->point.ancestry, m->timeline.cluster,
+	    m->state.revision, m->branch);
 	*out = &p->point;
 	return 0;
 }

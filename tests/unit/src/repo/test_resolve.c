@@ -207,7 +207,7 @@ START_TEST(an_ancestor_is_searched_up_to_the_fork)
 	    .ancestry = &ancestry};
 
 	populate();
-	store_ancestry_add(&ancestry, backups->timeline.cluster, 2);
+	store_ancestry_add(&ancestry, backups->timeline.cluster, 2, 0);
 	FAILS(fix_resolve(q), 2);
 	q.revision = 3;
 	ck_assert_int_lt(fix_resolve(q), 0);
@@ -265,7 +265,7 @@ static void add_descendant(void)
 	    fix_take(one, (struct snapshot_order){.cluster = other_cluster});
 	struct tally_buf raw;
 
-	store_ancestry_add(&m.ancestry, backups->timeline.cluster, 2);
+	store_ancestry_add(&m.ancestry, backups->timeline.cluster, 2, 0);
 	tally_buf_init(&raw, SIZE_MAX);
 	manifest_encode(&m, tally_bytes("", 0), &raw);
 	OK(repo_put(one->repo, &m.timeline, manifest_name(&m).s,
