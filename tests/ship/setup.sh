@@ -43,7 +43,8 @@ init='tallyd-setup init db1 db2 --s3 s3://tally/site'
 step "init"
 on db1 tally set greeting hello
 # Any style of YAML will do, since the file is never edited.
-yaml='{"backup": {"dir": "/var/backups/tally/backups", keep: 30}, archive: {enabled: yes}}'
+yaml='{"backup": {"dir": "/var/backups/tally/backups", keep: 30}, archive: {enabled: yes},
+  listen: {peer: "0.0.0.0:8082"}}'
 on db1 tee /etc/tally/tally.yaml <<<"$yaml"
 refusals db1 <<END
 first run.* init|tallyd-setup invite
@@ -68,6 +69,8 @@ run db1 'cd /etc/tally; chown root .; mkdir conf.d; echo "s3: {credentials_file:
 	printf "[default]\ncredential_process = touch /var/tmp/ran\n" | runuser -u tally tee /var/tmp/aws'
 refusals db1 <<<"credential_process|$init"
 expect tally on db1 stat -c %U /var/tmp/ran
+on db1 chmod 600 /etc/tally/conf.d/a.yaml
+refusals db1 <<<'tally cannot read|tallyd-setup init db1'
 on db1 rm /etc/tally/conf.d/a.yaml
 on db1 systemd-run --unit other --socket-property ListenStream=8080 true
 refusals db1 <<<'already in use|tallyd-setup init db1'
@@ -81,6 +84,17 @@ run db1 "sed 's/=\(.*\)/=\"\1\"\r/; s/^/export /' credentials | $init"
 run db1 "$init"
 expect "$keys" on db1 sha256sum /etc/tally/{backup.key,ca.key,ca.pem}
 on db1 tally config | grep '^backup.keep  *30 '
+on db1 tally config | grep '^listen.peer  *0.0.0.0:8082 '
+# Nor through its responses, although bash runs commands in arithmetic.
+on db1 install -D /dev/stdin forged/tally <<'END'
+#!/bin/bash
+set -o pipefail
+/usr/bin/tally "$@" | sed -E 's/("'"$field"'": *)[0-9]+/\1"PATH[$(touch \/root\/owned)]"/'
+END
+for field in voters expected_voters members revision visible_revision; do
+	run db1 "field=$field PATH=/root/forged:\$PATH bash /usr/sbin/tallyd-setup init db1 db2 || :"
+	on db1 test ! -e owned
+done
 on db1 openssl verify -x509_strict -purpose sslserver -attime $((EPOCHSECONDS - 3600)) \
 	-CAfile /etc/tally/ca.pem /etc/tally/cert.pem
 expect "$yaml" on db1 cat /etc/tally/tally.yaml
@@ -210,7 +224,10 @@ for n in 3 4; do
 	install_packages db$n
 done
 for node in db1 db2 db3; do on $node systemctl stop tallyd; done
-on db1 cat settings.tar | on db3 tallyd-setup restore
+on db1 cat settings.tar | on db3 tee settings.tar >/dev/null
+on db3 touch /var/backups/tally/foreign
+refusals db3 <<<'files of another user|tallyd-setup restore <settings.tar'
+run db3 'chown -R tally: /var/backups/tally; tallyd-setup restore <settings.tar'
 join_through db3 db4
 
 step "invitations follow the members, in the form that init was given"

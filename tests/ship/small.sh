@@ -74,7 +74,8 @@ check() {
 }
 
 return_to_snapshot() {
-	local timeline
+	local timeline secret
+	secret=$(on db1 cat /var/lib/tally/secret)
 	eventually archived db1
 	run db1 'systemctl stop tallyd; rm -r /var/lib/tally; mv /root/snapshot /var/lib/tally
 		systemctl start tallyd; tally set number 0'
@@ -82,6 +83,7 @@ return_to_snapshot() {
 	on db1 grep 'tallyd-setup restore --force' verdict
 	timeline=$(on db1 grep -Po -m 1 'timeline \K[0-9a-f]{8}' verdict)
 	on db1 sh -ec "$(doc_block restore-timeline | sed "s/f361f935/$timeline/")" </dev/null
+	expect "$secret" on db1 cat /var/lib/tally/secret
 }
 
 bucket() { s3_curl 'my-bucket?list-type=2'; }
