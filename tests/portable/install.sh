@@ -15,9 +15,9 @@ run() { on "$1" sh -lec "$2"; }
 # add_tools MACHINE: the programs that the setup commands need from the host.
 add_tools() {
 	local root=$work/$1/root library
-	install -m 755 "$(command -v openssl)" "$(command -v jq)" "$root/usr/bin"
+	install -m 755 "$(command -v openssl)" /usr/bin/jq "$root/usr/bin"
 	install -D -m 644 /etc/ssl/openssl.cnf "$root/usr/lib/ssl/openssl.cnf"
-	for library in $(ldd "$(command -v jq)" | awk '/libjq|libonig/ { print $3 }'); do
+	for library in $(ldd /usr/bin/jq | awk '/libjq|libonig/ { print $3 }'); do
 		cp "$library" "$root$library"
 	done
 }
