@@ -13,8 +13,8 @@
  *
  * The cluster's own row has its branch. Any node may propose the next one, but
  * all use only the stored one, so they agree. A rollback takes the row back
- * too. From the start of a branch until the operator accepts the rollback, the
- * row's revision is the last one that was archived on the branch before.
+ * too. In place of a revision, it has the first bytes of the ID of a descendant
+ * whose writes the operator has given up.
  */
 #include <config.h>
 
@@ -275,10 +275,13 @@ static void follow_cluster(struct repo_scheduler *sched)
 	c->known = c->stored;
 	if (v->next_branch && v->branch == c->stored.branch) {
 		c->known.branch = v->next_branch;
-		c->known.revision = v->branch_end;
+		c->known.is_rolled_back = true;
+		memcpy(c->known.key_id, v->last_timeline.key, CRYPT_ID_LEN);
 	} else if (sched->heads.accepted_branch == c->stored.branch) {
-		c->known.revision = 0;
+		c->known.is_rolled_back = false;
 	}
+	if (sched->heads.accepted_descendant)
+		c->known.revision = sched->heads.accepted_descendant;
 }
 
 /* --- Proposing */
@@ -431,21 +434,41 @@ void scheduler_record_backup(struct host *h, const struct manifest *m)
 	scheduler_unlock(sched);
 }
 
+const uint8_t *heads_descendant(const struct repo_scheduler *sched)
+{
+	const uint8_t *id =
+	    sched->places[sched->place_count - 1].report.descendant;
+
+	if (!sched->heads.is_loaded || !get_le64(id))
+		return NULL;
+	return get_le64(id) == sched->heads.cluster.stored.revision ? NULL : id;
+}
+
+static bool is_rolled_back(const struct repo_scheduler *sched)
+{
+	return sched->heads.cluster.stored.is_rolled_back ||
+	       heads_descendant(sched);
+}
+
 int heads_accept_rollback(
     struct repo_scheduler *sched, bool *has_accepted, struct tally_errmsg *msg)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + RECORD_MS;
-	const struct head *row = &sched->heads.cluster.stored;
+	const uint8_t *descendant = heads_descendant(sched);
+	struct heads *s = &sched->heads;
 
-	if (!row->revision)
+	if (!is_rolled_back(sched))
 		return 0;
 	*has_accepted = true;
-	sched->heads.accepted_branch = row->branch;
+	s->accepted_branch = s->cluster.stored.branch;
+	s->accepted_descendant = descendant ? get_le64(descendant) : 0;
 	heads_hurry(sched);
-	while (row->revision && tally_clock_mono_ms() < until_ms)
+	while (is_rolled_back(sched) && tally_clock_mono_ms() < until_ms)
 		(void)tally_cond_wait_ms(
 		    &sched->changed, &sched->lock, RECORD_MS);
-	if (row->revision)
+	/* Otherwise this node would undo what is accepted on another. */
+	s->accepted_descendant = 0;
+	if (is_rolled_back(sched))
 		return tally_fail(msg, TALLY_EUNKNOWN,
 		    "the cluster has not yet recorded that the rollback is accepted; see `tally status`");
 	tally_log(TALLY_LOG_WARN, "accepted the rollback of the data", F_END);

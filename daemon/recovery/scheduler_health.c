@@ -341,8 +341,13 @@ static void watch_backups(struct repo_scheduler *sched)
 	    ALARM_BACKUP_LOCATION, p == sched->archiver.place ? "" : msg.text);
 	set_alarm(ALARM_BACKUP_CORRUPT, r->corrupt.text);
 	set_alarm(ALARM_BACKUP_LOST, r->lost.text);
-	set_alarm(ALARM_BACKUP_COLLECTION,
-	    *r->blocked.text ? r->blocked.text : last->report.blocked.text);
+	/* After a rollback, a later timeline looks like that of a copy. */
+	if (sched->archiver.view.lineage != WRITER_CONTINUES)
+		alarm_clear(ALARM_BACKUP_COLLECTION);
+	else
+		set_alarm(ALARM_BACKUP_COLLECTION,
+		    *r->blocked.text ? r->blocked.text
+				     : last->report.blocked.text);
 	watch_age(sched);
 	watch_keys(sched);
 	metrics_set(METRIC_BACKUP_RESTORABLE,
@@ -353,18 +358,23 @@ static void watch_backups(struct repo_scheduler *sched)
 
 static void watch_rollback(const struct repo_scheduler *sched)
 {
-	const uint64_t archived = sched->heads.cluster.stored.revision;
-	const struct scheduled_location *p = sched->archiver.place;
-	const bool is_named = p && p->report.superseded_count == 1;
+	const struct head *row = &sched->heads.cluster.stored;
+	const uint8_t *descendant = heads_descendant(sched);
+	struct timeline_id lost;
 
-	if (archived)
+	memcpy(lost.cluster, store_cluster_id(sched->host->opts.store),
+	    sizeof(lost.cluster));
+	memcpy(lost.key, row->key_id, sizeof(lost.key));
+	if (descendant)
 		alarm_raise(ALARM_ROLLED_BACK,
-		    "the cluster has returned to older data, and may repeat numbers that it has given out; "
-		    "its archive had reached revision %" PRIu64 " in %s%s",
-		    archived,
-		    is_named ? "timeline "
-			     : "a timeline that `tally backup status` lists",
-		    is_named ? p->report.superseded.s : "");
+		    "another cluster has continued from this one, so counters may repeat; "
+		    "`tallyd-setup restore --force --cluster %.8s` restores its writes",
+		    repo_cluster_hex(descendant).s);
+	else if (row->is_rolled_back)
+		alarm_raise(ALARM_ROLLED_BACK,
+		    "the data is older than the archive, so counters may repeat; "
+		    "`tallyd-setup restore --force --cluster %.8s --timeline %s` restores the lost writes",
+		    repo_cluster_hex(lost.cluster).s, timeline_name(&lost).s);
 	else
 		alarm_clear(ALARM_ROLLED_BACK);
 }

@@ -91,7 +91,9 @@ struct heads {
 	bool is_loaded;
 	uint64_t loaded_index;
 	struct head_copy member, cluster;
-	uint32_t accepted_branch;       /* by the operator, on this node */
+	/* By the operator, on this node. */
+	uint32_t accepted_branch;
+	uint64_t accepted_descendant;   /* as in the row, or 0 */
 	char newest[BACKUP_ID_LEN + 1]; /* of all members */
 	struct proposal proposal;
 	bool is_proposing;
@@ -200,6 +202,9 @@ bool heads_are_settled(const struct repo_scheduler *sched);
 uint64_t heads_revision(const struct repo_scheduler *sched);
 /* Return another member that has recorded another key than this node, or 0. */
 uint64_t heads_other_key(const struct repo_scheduler *sched);
+/* Return the ID of a cluster that descends from this one and has written to the
+ * archive's location, unless the operator has accepted that; or else NULL. */
+const uint8_t *heads_descendant(const struct repo_scheduler *sched);
 /* If a rollback awaits that, record that it is accepted, and set *has_accepted.
  * Releases the lock while it waits. Fails with TALLY_EUNKNOWN. */
 int heads_accept_rollback(struct repo_scheduler *sched, bool *has_accepted,

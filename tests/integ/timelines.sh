@@ -44,13 +44,14 @@ diverge() {
 	stop_daemon
 }
 
-names_the_timeline() { tally status | tr -s '\n ' ' ' | grep "rolled_back.*in timeline $old"; }
+names_the_timeline() { tally status | tr -s '\n ' ' ' | grep "rolled_back.* --timeline $old"; }
 
 accept_rollback() {
 	wait_for names_the_timeline
 	expect_status 1 tally status --check
 	tally backup accept | grep accepted
-	tally status --check
+	not has_alarm rolled_back
+	wait_for tally status --check
 }
 
 test_a_rollback_is_reported_until_it_is_accepted() {
@@ -67,6 +68,67 @@ test_a_rollback_is_reported_until_it_is_accepted() {
 	wait_for is_archived
 	tally status --check
 	tally backup accept | grep 'not rolled back'
+}
+
+test_a_second_rollback_names_the_timeline_that_it_has_ended() {
+	diverge
+	cp -a copy snapshot
+	for value in third fourth fifth; do
+		rm -r copy
+		cp -a snapshot copy
+		start copy
+		accept_rollback
+		tally set k $value
+		wait_for is_archived
+		[ $value != fourth ] || for id in $(timeline superseded); do
+			tally backup prune --from repo --timeline "$id" --yes
+		done
+		old=$(timeline live)
+		stop_daemon
+	done
+}
+
+test_writes_do_not_hide_a_rollback_to_an_older_key() {
+	make_secret old
+	make_secret new
+	set -- 'archive: {enabled: true}'
+	start_configured node "backup: {dir: repo, key_file: $work/old}" "$@"
+	tally set k first
+	wait_for is_archived
+	stop_daemon
+	cp -a node copy
+	start_configured node "backup: {dir: repo, key_file: $work/new}" "$@"
+	for value in 1 2 3; do
+		wait_for is_archived
+		tally set k $value
+	done
+	wait_for is_archived
+	old=$(timeline live)
+	stop_daemon
+	start_configured copy "backup: {dir: repo, key_file: $work/old}" "$@"
+	wait_for has_alarm archive
+	for value in 4 5 6 7; do tally set k $value; done
+	accept_rollback
+}
+
+test_a_return_to_before_a_restore_is_reported() {
+	diverge
+	mkdir heir
+	tally restore --from repo -D heir/data
+	start heir
+	tally set k third
+	wait_for is_archived
+	tally status --check
+	heir=$(tally --json status | jq -r '.cluster_id[:8]')
+	stop_daemon
+	start node
+	wait_for has_alarm rolled_back
+	tally status | tr -s '\n ' ' ' | grep -e "--cluster $heir"
+	tally backup accept
+	stop_daemon
+	start node
+	tally scrub
+	tally status --check
 }
 
 test_a_rollback_without_a_write_begins_a_timeline() {

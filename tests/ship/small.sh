@@ -73,17 +73,18 @@ check() {
 		cat verdict; [ \$s = $2 ]; grep -q '$3' verdict"
 }
 
+# return_to_snapshot PATTERN: set $options to those of the remedy, which must match.
 return_to_snapshot() {
-	local timeline secret
-	secret=$(on db1 cat /var/lib/tally/secret)
 	eventually archived db1
-	run db1 'systemctl stop tallyd; rm -r /var/lib/tally; mv /root/snapshot /var/lib/tally
+	run db1 'systemctl stop tallyd; rm -r /var/lib/tally /etc/tally; tar -C / -xpf snapshot.tar
 		systemctl start tallyd; tally set number 0'
-	check db1 1 'timeline [0-9a-f]\{8\}'
-	on db1 grep 'tallyd-setup restore --force' verdict
-	timeline=$(on db1 grep -Po -m 1 'timeline \K[0-9a-f]{8}' verdict)
-	on db1 sh -ec "$(doc_block restore-timeline | sed "s/f361f935/$timeline/")" </dev/null
-	expect "$secret" on db1 cat /var/lib/tally/secret
+	check db1 1 rolled_back
+	options=$(on db1 cat verdict | tr -s '\n ' ' ' | grep -Po "restore --force \K$1" | head -n 1)
+	[ -n "$options" ] || fail "the status names no remedy"
+}
+
+restore_as_advised() {
+	on db1 sh -ec "$(doc_block restore-timeline | sed "s/--cluster .*/$options/")" </dev/null
 }
 
 bucket() { s3_curl 'my-bucket?list-type=2'; }
@@ -126,9 +127,16 @@ keeps_counting
 refused 1 'has data' run db1 'tallyd-setup restore'
 
 step "it returns to a snapshot, says so, and gets its writes back"
-paused run db1 'systemctl stop tallyd; cp -a /var/lib/tally /root/snapshot; systemctl start tallyd'
+paused run db1 'systemctl stop tallyd; tar -C / -cf snapshot.tar var/lib/tally etc/tally
+	systemctl start tallyd'
+secret=$(on db1 cat /var/lib/tally/secret)
 keeps_counting
-paused return_to_snapshot
+paused eval 'return_to_snapshot "--cluster \w+ --timeline \w+"; restore_as_advised'
+keeps_counting
+expect "$secret" on db1 cat /var/lib/tally/secret
+step "it returns to the same snapshot, which is now from before a restore"
+paused eval 'return_to_snapshot "--cluster \w+(?=.\ restores)"; on db1 systemctl stop tallyd
+	refused 1 "choose one with --cluster" run db1 "tallyd-setup restore --force"; restore_as_advised'
 keeps_counting
 check db1 0 healthy
 

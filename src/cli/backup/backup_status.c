@@ -49,7 +49,7 @@ static void print_prune(const cJSON *t, const cJSON *location, const char *own)
 	tally_shell_word(&word,
 	    tally_bytes_str(*path ? path : cli_field(location, "location")));
 	(void)printf(
-	    "      its %s bytes never expire; to delete them, run this and add --yes:\n"
+	    "      its %s bytes never expire; if you need none of its states, run this and add --yes:\n"
 	    "      tally backup prune --from %.*s --timeline %s\n",
 	    cli_field(t, "bytes"), (int)word.len, (const char *)word.p,
 	    cli_field(t, "timeline_id"));

@@ -67,6 +67,9 @@ struct journal_writer {
 	/* The end and the time on entering WRITER_DIVERGED. */
 	struct timeline_mark diverged_end;
 	tally_msec diverged_ms;
+	/* The store has lost revisions that were archived under another key.
+	 * Those cannot be compared, so new writes must not pass for them. */
+	bool lacks_other_keys;
 };
 
 /* --- states */
@@ -302,6 +305,7 @@ static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
 	struct repo *r = w->repo;
 	struct catalog c = {NULL, 0};
 	struct timeline t = {.count = 0};
+	const struct manifest *live;
 	uint32_t last_branch;
 	int err = repo_own_timeline(
 	    r, store_cluster_id(w->origin.store), &w->id, msg);
@@ -323,6 +327,8 @@ static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
 		err = find_other_keys_end(w, f, &c, msg);
 	if (!err)
 		adopt(w, f, &c, &t);
+	live = catalog_live(&c, w->id.cluster);
+	w->view.last_timeline = live ? live->timeline : w->id;
 	last_branch = catalog_last_branch(&c, w->id.cluster);
 	w->free_branch =
 	    find_free_branch(w, f, last_branch, timeline_written_ns(&t, &c));
@@ -552,10 +558,8 @@ static int on_diverged(struct journal_writer *w, const struct writer_facts *f,
 		return tally_fail(msg, TALLY_ESTALE,
 		    "another copy of this cluster writes there; "
 		    "stop that and restart this node, or give this copy its own cluster ID with `tally recover`");
-	if (f->now_ms - w->diverged_ms >= WATCH_MS) {
+	if (f->now_ms - w->diverged_ms >= WATCH_MS)
 		v->next_branch = w->free_branch;
-		v->branch_end = branch_end(w);
-	}
 	return tally_fail(msg, TALLY_ESTALE,
 	    "this node's data was rolled back; a new timeline is about to begin");
 }
@@ -586,7 +590,11 @@ int journal_writer_step(struct journal_writer *w, const struct writer_facts *f,
 	err = w->view.role == WRITER_CLOSED ? open_timeline(w, f, msg) : 0;
 	if (!err)
 		err = confirm(w, f, msg);
-	if (!err && is_rolled_back(w, f))
+	if (!err && is_rolled_back(w, f)) {
+		w->lacks_other_keys |= f->revision < w->other_keys_end;
+		err = TALLY_ESTALE;
+	}
+	if (!err && w->lacks_other_keys)
 		err = TALLY_ESTALE;
 	if (!err && f->revision > w->end.revision)
 		err = advance(w, f, out_has_more, msg);

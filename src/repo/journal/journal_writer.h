@@ -53,7 +53,8 @@ enum writer_role {
  *     CONTINUES -> DIVERGED   the location holds another history
  *     DIVERGED -> COPY        that history has advanced since then
  *     any -> CONTINUES        a new branch, or a successful step with a store
- *                             that has every revision of the location
+ *                             that has every revision of the location, and has
+ *                             never lacked one under another key
  */
 enum writer_lineage {
 	WRITER_CONTINUES,
@@ -95,7 +96,8 @@ struct writer_view {
 	bool is_behind;
 	uint32_t branch;      /* that it writes */
 	uint32_t next_branch; /* that it asks for, or 0 */
-	uint64_t branch_end;  /* then: the last revision of the other history */
+	/* The one that the cluster had used last when the writer was opened. */
+	struct timeline_id last_timeline;
 };
 
 struct journal_writer;

@@ -239,11 +239,23 @@ static void report_others(struct retention_worker *worker)
 			    "another copy of this cluster has written timeline %s; "
 			    "if this is the real cluster, stop that copy and run `tally backup prune --from %s --timeline %s`",
 			    name.s, worker->repo->location, name.s);
-		r->superseded_count += !s->is_divergent;
 		if (!s->is_divergent && s->inventory.bytes > largest) {
 			largest = s->inventory.bytes;
 			r->superseded = name;
 		}
+	}
+}
+
+static void report_descendant(struct retention_worker *worker)
+{
+	for (size_t i = 0; i < worker->catalog.count; i++) {
+		const struct manifest *m = &worker->catalog.items[i];
+
+		for (size_t k = 0; m->is_trusted && k < m->ancestry.count; k++)
+			if (memcmp(m->ancestry.items[k], cluster(worker),
+				STORE_CLUSTER_ID_LEN) == 0)
+				memcpy(worker->report.descendant,
+				    m->timeline.cluster, STORE_CLUSTER_ID_LEN);
 	}
 }
 
@@ -348,6 +360,7 @@ static int observe(struct retention_worker *worker,
 	    .lost = lost};
 	report_backups(worker);
 	report_others(worker);
+	report_descendant(worker);
 	if (f->has_archive)
 		report_archive(worker, f, old, old_count, stored);
 	r->is_valid = true;

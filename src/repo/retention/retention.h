@@ -49,9 +49,11 @@ struct retention_report {
 	/* The oldest base, or else backup: a time that has certainly come. */
 	tally_nsec oldest_ns;
 	struct timeline_name superseded; /* the largest such timeline, or "" */
-	size_t superseded_count;
 	tally_nsec
 	    divergence_ns; /* when the latest divergent timeline began, or 0 */
+	/* Of the clusters that were restored or recovered from this one, the
+	 * one with the newest manifest; or zeros. */
+	uint8_t descendant[STORE_CLUSTER_ID_LEN];
 
 	/* The timeline's newest complete backup of all tenants,
 	 * if has_backup. */

@@ -10,9 +10,11 @@ enum {
 	AT_REVISION = HEAD_NAME_LEN,
 	AT_KEY_ID = AT_REVISION + 8,
 	AT_BACKUP = AT_KEY_ID + HEAD_KEY_ID_LEN,
-	AT_SCANNED = AT_BACKUP + HEAD_BACKUP_LEN,
-	AT_BRANCH = AT_SCANNED + 1,
+	AT_FLAGS = AT_BACKUP + HEAD_BACKUP_LEN,
+	AT_BRANCH = AT_FLAGS + 1,
 };
+
+enum { FLAG_SCANNED = 1 << 0, FLAG_ROLLED_BACK = 1 << 1 };
 
 static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
 {
@@ -22,7 +24,8 @@ static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
 	put_le64(row + AT_REVISION, h->revision);
 	memcpy(row + AT_KEY_ID, h->key_id, HEAD_KEY_ID_LEN);
 	memcpy(row + AT_BACKUP, h->backup, strlen(h->backup));
-	row[AT_SCANNED] = h->is_scanned;
+	row[AT_FLAGS] = (h->is_scanned ? FLAG_SCANNED : 0) |
+			(h->is_rolled_back ? FLAG_ROLLED_BACK : 0);
 	put_le32(row + AT_BRANCH, h->branch);
 }
 
@@ -38,7 +41,8 @@ void head_decode(const uint8_t *row, struct head *out)
 {
 	*out = (struct head){.node = get_le64(row),
 	    .revision = get_le64(row + AT_REVISION),
-	    .is_scanned = row[AT_SCANNED],
+	    .is_scanned = row[AT_FLAGS] & FLAG_SCANNED,
+	    .is_rolled_back = row[AT_FLAGS] & FLAG_ROLLED_BACK,
 	    .branch = get_le32(row + AT_BRANCH)};
 	memcpy(out->location, row + 8, HEAD_LOCATION_LEN);
 	memcpy(out->key_id, row + AT_KEY_ID, HEAD_KEY_ID_LEN);

@@ -30,7 +30,12 @@ struct head {
 	uint8_t key_id[HEAD_KEY_ID_LEN];  /* zero without encryption */
 	char backup[HEAD_BACKUP_LEN + 1]; /* an ID, or "" */
 	bool is_scanned;                  /* so "" means that there is none */
-	uint32_t branch; /* in the cluster's own row; see repo/repo.h */
+
+	/* In the cluster's own row. */
+	uint32_t branch; /* see repo/repo.h */
+	/* The operator has not accepted the rollback that began the branch.
+	 * key_id is then that of the timeline which the rollback has ended. */
+	bool is_rolled_back;
 };
 
 /* Append one row to out. Failures are recorded in out->err. */
