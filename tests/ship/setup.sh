@@ -40,6 +40,15 @@ start_minio
 credentials | tee "$work"/db{1,2}/root/root/credentials >/dev/null
 init='tallyd-setup init db1 db2 --s3 s3://tally/site'
 
+step "a snapshot from before the first write costs no backups"
+create_machine 5 lone
+install_packages lone
+run lone 'tallyd-setup init; systemctl stop tallyd; cp -a /var/lib/tally snapshot'
+run lone 'systemctl start tallyd; tally set greeting hello; tally backup create
+	systemctl stop tallyd; rm -r /var/lib/tally; mv snapshot /var/lib/tally; tallyd-setup restore'
+expect hello on lone tally get greeting
+destroy lone
+
 step "init"
 on db1 tally set greeting hello
 # Any style of YAML will do, since the file is never edited.
@@ -97,6 +106,8 @@ for field in voters expected_voters members revision visible_revision; do
 done
 on db1 openssl verify -x509_strict -purpose sslserver -attime $((EPOCHSECONDS - 3600)) \
 	-CAfile /etc/tally/ca.pem /etc/tally/cert.pem
+# Unlike a node's certificate, the CA cannot be renewed if the clock was ahead.
+on db1 openssl verify -attime $((EPOCHSECONDS - 30 * 86400)) -CAfile /etc/tally/{ca.pem,ca.pem}
 expect "$yaml" on db1 cat /etc/tally/tally.yaml
 run db1 'echo "advertise: db1:8082" >/etc/tally/conf.d/a.yaml'
 refusals db1 <<<'move them to .*local.yaml|tallyd-setup invite'
