@@ -48,6 +48,9 @@ static int run_step(struct job *j)
 		err = worker_open(&a->worker, false);
 	if (err && !a->writer)
 		return err;
+	/* This depends on the ID of the key, which worker_open has derived. */
+	a->facts.head = heads_revision(scheduler_lock(h));
+	scheduler_unlock(a->worker.scheduler);
 	if (!a->writer) {
 		const struct repo_origin origin = location_origin(h);
 
@@ -116,7 +119,6 @@ void archiver_start_if_due(struct repo_scheduler *sched)
 	    .is_leader = sched->node.is_leader,
 	    .is_alone = sched->node.members == 1,
 	    .is_urgent = is_urgent,
-	    .head = heads_revision(sched),
 	    .barrier_ms = sched->node.is_leader && visible >= executed
 			      ? sched->heads.barrier_ms
 			      : 0};

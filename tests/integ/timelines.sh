@@ -106,7 +106,6 @@ test_writes_do_not_hide_a_rollback_to_an_older_key() {
 	old=$(timeline live)
 	stop_daemon
 	start_configured copy "backup: {dir: repo, key_file: $work/old}" "$@"
-	wait_for has_alarm archive
 	for value in 4 5 6 7; do tally set k $value; done
 	accept_rollback
 }

@@ -538,6 +538,15 @@ static bool is_rolled_back(
 	       f->barrier_ms > w->unapplied.since_ms;
 }
 
+/* Only the node itself can have used another key, and its head would show that.
+ */
+static bool has_forgotten_key(
+    const struct journal_writer *w, const struct writer_facts *f)
+{
+	return f->is_alone && f->head &&
+	       w->other_keys_end > MAX(f->head, w->end.revision);
+}
+
 /* Decide what follows from an end that is another history's. */
 static int on_diverged(struct journal_writer *w, const struct writer_facts *f,
     struct tally_errmsg *msg)
@@ -594,7 +603,7 @@ int journal_writer_step(struct journal_writer *w, const struct writer_facts *f,
 		w->lacks_other_keys |= f->revision < w->other_keys_end;
 		err = TALLY_ESTALE;
 	}
-	if (!err && w->lacks_other_keys)
+	if (!err && (w->lacks_other_keys || has_forgotten_key(w, f)))
 		err = TALLY_ESTALE;
 	if (!err && f->revision > w->end.revision)
 		err = advance(w, f, out_has_more, msg);
