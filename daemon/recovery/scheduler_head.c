@@ -276,6 +276,8 @@ static void follow_cluster(struct repo_scheduler *sched)
 	if (v->next_branch && v->branch == c->stored.branch) {
 		c->known.branch = v->next_branch;
 		c->known.is_rolled_back = true;
+		c->known.is_ambiguous =
+		    v->has_later_branch || c->stored.is_rolled_back;
 		memcpy(c->known.key_id, v->last_timeline.key, CRYPT_ID_LEN);
 	} else if (sched->heads.accepted_branch == c->stored.branch) {
 		c->known.is_rolled_back = false;

@@ -44,10 +44,11 @@ diverge() {
 	stop_daemon
 }
 
-names_the_timeline() { tally status | tr -s '\n ' ' ' | grep "rolled_back.* --timeline $old"; }
+names_timeline() { tally status | tr -s '\n ' ' ' | grep "rolled_back.* --timeline $1"; }
 
+# accept_rollback TIMELINE
 accept_rollback() {
-	wait_for names_the_timeline
+	wait_for names_timeline "$1"
 	expect_status 1 tally status --check
 	tally backup accept | grep accepted
 	not has_alarm rolled_back
@@ -62,7 +63,7 @@ test_a_rollback_is_reported_until_it_is_accepted() {
 	wait_for is_archived
 	stop_daemon
 	start copy
-	accept_rollback
+	accept_rollback "$old"
 	stop_daemon
 	start copy
 	wait_for is_archived
@@ -70,20 +71,20 @@ test_a_rollback_is_reported_until_it_is_accepted() {
 	tally backup accept | grep 'not rolled back'
 }
 
-test_a_second_rollback_names_the_timeline_that_it_has_ended() {
+test_a_repeated_rollback_leaves_the_choice_to_the_operator() {
 	diverge
 	cp -a copy snapshot
 	for value in third fourth fifth; do
 		rm -r copy
 		cp -a snapshot copy
 		start copy
-		accept_rollback
+		accept_rollback "$old"
 		tally set k $value
 		wait_for is_archived
 		[ $value != fourth ] || for id in $(timeline superseded); do
 			tally backup prune --from repo --timeline "$id" --yes
 		done
-		old=$(timeline live)
+		old=ID
 		stop_daemon
 	done
 }
@@ -107,7 +108,7 @@ test_writes_do_not_hide_a_rollback_to_an_older_key() {
 	stop_daemon
 	start_configured copy "backup: {dir: repo, key_file: $work/old}" "$@"
 	for value in 4 5 6 7; do tally set k $value; done
-	accept_rollback
+	accept_rollback "$old"
 }
 
 test_a_return_to_before_a_restore_is_reported() {
@@ -135,7 +136,7 @@ test_a_rollback_without_a_write_begins_a_timeline() {
 	start copy
 	latest=$(tally backup create)
 	wait_for is_archived
-	accept_rollback
+	accept_rollback "$old"
 	prints "$old" timeline superseded
 	prints "$latest" manifest latest .id
 	restores first

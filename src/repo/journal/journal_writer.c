@@ -330,10 +330,11 @@ static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
 	live = catalog_live(&c, w->id.cluster);
 	w->view.last_timeline = live ? live->timeline : w->id;
 	last_branch = catalog_last_branch(&c, w->id.cluster);
+	w->view.has_later_branch = last_branch > w->view.branch;
 	w->free_branch =
 	    find_free_branch(w, f, last_branch, timeline_written_ns(&t, &c));
 	/* The store is from before a branch, and its timeline has expired. */
-	if (!err && w->end.kind == END_NONE && last_branch > w->view.branch)
+	if (!err && w->end.kind == END_NONE && w->view.has_later_branch)
 		err = TALLY_ESTALE;
 	timeline_fini(&t);
 	catalog_fini(&c);
@@ -538,8 +539,7 @@ static bool is_rolled_back(
 	       f->barrier_ms > w->unapplied.since_ms;
 }
 
-/* Only the node itself can have used another key, and its head would show that.
- */
+/* A lone node's head would show that it has used another key. */
 static bool has_forgotten_key(
     const struct journal_writer *w, const struct writer_facts *f)
 {

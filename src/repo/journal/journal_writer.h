@@ -98,6 +98,7 @@ struct writer_view {
 	uint32_t next_branch; /* that it asks for, or 0 */
 	/* The one that the cluster had used last when the writer was opened. */
 	struct timeline_id last_timeline;
+	bool has_later_branch; /* so there was an earlier rollback too */
 };
 
 struct journal_writer;

@@ -14,7 +14,11 @@ enum {
 	AT_BRANCH = AT_FLAGS + 1,
 };
 
-enum { FLAG_SCANNED = 1 << 0, FLAG_ROLLED_BACK = 1 << 1 };
+enum {
+	FLAG_SCANNED = 1 << 0,
+	FLAG_ROLLED_BACK = 1 << 1,
+	FLAG_AMBIGUOUS = 1 << 2
+};
 
 static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
 {
@@ -25,7 +29,8 @@ static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
 	memcpy(row + AT_KEY_ID, h->key_id, HEAD_KEY_ID_LEN);
 	memcpy(row + AT_BACKUP, h->backup, strlen(h->backup));
 	row[AT_FLAGS] = (h->is_scanned ? FLAG_SCANNED : 0) |
-			(h->is_rolled_back ? FLAG_ROLLED_BACK : 0);
+			(h->is_rolled_back ? FLAG_ROLLED_BACK : 0) |
+			(h->is_ambiguous ? FLAG_AMBIGUOUS : 0);
 	put_le32(row + AT_BRANCH, h->branch);
 }
 
@@ -43,6 +48,7 @@ void head_decode(const uint8_t *row, struct head *out)
 	    .revision = get_le64(row + AT_REVISION),
 	    .is_scanned = row[AT_FLAGS] & FLAG_SCANNED,
 	    .is_rolled_back = row[AT_FLAGS] & FLAG_ROLLED_BACK,
+	    .is_ambiguous = row[AT_FLAGS] & FLAG_AMBIGUOUS,
 	    .branch = get_le32(row + AT_BRANCH)};
 	memcpy(out->location, row + 8, HEAD_LOCATION_LEN);
 	memcpy(out->key_id, row + AT_KEY_ID, HEAD_KEY_ID_LEN);

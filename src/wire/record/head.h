@@ -36,6 +36,7 @@ struct head {
 	/* The operator has not accepted the rollback that began the branch.
 	 * key_id is then that of the timeline which the rollback has ended. */
 	bool is_rolled_back;
+	bool is_ambiguous; /* other timelines have lost writes too */
 };
 
 /* Append one row to out. Failures are recorded in out->err. */

@@ -121,8 +121,9 @@ START_TEST(the_encoding_is_stable)
 	struct tally_bytes record;
 	struct store_txn *t;
 
-	replace(row(9, 0), (struct head){9, {7}, 1234, {1, 2, 3, 4, 5, 6, 7, 8},
-			       "20261121T113200Z-000001", true, 9, false});
+	replace(
+	    row(9, 0), (struct head){9, {7}, 1234, {1, 2, 3, 4, 5, 6, 7, 8},
+			   "20261121T113200Z-000001", true, 9, false, false});
 	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
 	ck_assert_int_eq(
 	    store_get(t, STORE_USAGE, tally_bytes_str("h"), &record), 0);
