@@ -180,6 +180,7 @@ test_everything_is_restored_in_one_revision() {
 }
 
 test_other_sources() {
+	wait_for is_archived
 	for source in "$full" "--time $old_time" "--from archive --revision $old_revision" "--from saved" "--from -"; do
 		# shellcheck disable=SC2086 # several words
 		expect_status 0 tally restore $source --yes <full.tar
