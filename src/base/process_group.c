@@ -27,7 +27,7 @@
 #include "base/libc.h"
 #include "base/mem.h"
 
-enum { GUARD_POLL_MS = 50, RUN_KILL_MS = 1000 };
+enum { GUARD_POLL_MS = 50, RUN_KILL_MS = 1000, LIST_PASSES = 3 };
 
 static const char exempt_name[] = "tally-exempt";
 
@@ -59,7 +59,15 @@ static bool is_exempt(pid_t pid)
 	return strcmp(name, exempt_name) == 0;
 }
 
-/* Append the IDs of parent's children to pids. */
+static bool is_listed(const struct tally_buf *pids, pid_t pid)
+{
+	for (size_t at = 0; at < pids->len; at += sizeof(uint32_t))
+		if ((pid_t)get_le32(pids->p + at) == pid)
+			return true;
+	return false;
+}
+
+/* Append the IDs of parent's children to pids, unless it has them. */
 static void list_children(pid_t parent, struct tally_buf *pids)
 {
 	char *pattern = tally_format("/proc/%d/task/*/children", (int)parent);
@@ -74,7 +82,7 @@ static void list_children(pid_t parent, struct tally_buf *pids)
 		while (list && getdelim(&word, &size, ' ', list) > 0) {
 			const pid_t pid = (pid_t)strtol(word, NULL, 10);
 
-			if (pid > 0)
+			if (pid > 0 && !is_listed(pids, pid))
 				tally_buf_le32(pids, (uint32_t)pid);
 		}
 		free(word);
@@ -83,6 +91,19 @@ static void list_children(pid_t parent, struct tally_buf *pids)
 	}
 	globfree(&lists);
 	free(pattern);
+}
+
+/* The children of a process that ends meanwhile move to the guard, so look
+ * there again. The passes are limited, as a job may go on creating orphans. */
+static void list_descendants(pid_t guard, struct tally_buf *pids)
+{
+	size_t at = 0;
+
+	for (int pass = 0; pass < LIST_PASSES; pass++) {
+		list_children(guard, pids);
+		for (; at < pids->len; at += sizeof(uint32_t))
+			list_children((pid_t)get_le32(pids->p + at), pids);
+	}
 }
 
 /* Signal the guard's descendants outside the group, and the group too if
@@ -94,9 +115,7 @@ static void signal_descendants(
 	struct tally_buf pids = tally_buf(SIZE_MAX);
 
 	if (g->guard)
-		list_children(g->guard, &pids);
-	for (size_t at = 0; at < pids.len; at += sizeof(uint32_t))
-		list_children((pid_t)get_le32(pids.p + at), &pids);
+		list_descendants(g->guard, &pids);
 	if (includes_group && !g->is_empty)
 		(void)kill(-g->id, sig);
 	for (size_t at = 0; at < pids.len; at += sizeof(uint32_t)) {
