@@ -177,7 +177,9 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/history/scan.h \
 	daemon/handlers/history/undo.c \
 	daemon/handlers/history/undo.h \
+	daemon/handlers/history/undo_batches.c \
 	daemon/handlers/history/undo_job.c \
+	daemon/handlers/history/undo_priv.h \
 	daemon/handlers/cluster/secret.c \
 	daemon/handlers/stream/redaction.c \
 	daemon/handlers/stream/redaction.h \

@@ -147,12 +147,14 @@ libcore_a_SOURCES = \
 	src/fsm/undo/fsm_tree.c \
 	src/fsm/undo/fsm_undo.c \
 	src/fsm/undo/undo.h \
+	src/fsm/undo/undo_batch.c \
 	src/fsm/undo/undo_check.c \
 	src/fsm/undo/undo_gap.c \
 	src/fsm/undo/undo_link.c \
 	src/fsm/undo/undo_plan.c \
 	src/fsm/undo/undo_priv.h \
 	src/fsm/undo/undo_select.c \
+	src/fsm/undo/undo_totals.c \
 	src/fsm/undo/undo_tree.c \
 	src/object/backend.h \
 	src/object/bucket.c \

@@ -108,6 +108,9 @@ int job_undo(struct job *j, const struct cmd *cmd, bool needs_space,
 	if ((!err || err == TALLY_ECOMPARE) &&
 	    undo_summary_decode(tally_buf_bytes(&result.data), out))
 		err = TALLY_EUNKNOWN;
+	/* The last batch of a revert may have had nothing to change. */
+	if (!err && out->n[UNDO_F_LAST_BATCH])
+		*out_revision = out->n[UNDO_F_LAST_BATCH];
 	cmd_result_fini(&result);
 	if (err == TALLY_ECOMPARE)
 		return undo_explain(cmd, out, msg);

@@ -4,9 +4,14 @@
 
 #include "daemon/recovery/undo_preview.h"
 
+#include <sys/param.h>
+
+#include "base/test_hooks.h"
 #include "daemon/consensus/budget.h"
 #include "daemon/util/cluster_clock.h"
 #include "repo/restore/diff.h"
+
+enum { BATCH_ENTRIES = 1000 };
 
 void undo_preview_init(
     struct undo_preview *v, const struct cmd *cmd, bool is_dry_run)
@@ -20,6 +25,8 @@ void undo_preview_init(
 
 void undo_preview_fini(struct undo_preview *v)
 {
+	tally_buf_fini(&v->batches);
+	tally_buf_fini(&v->batch_items);
 	tally_buf_fini(&v->changes.json);
 	tally_buf_fini(&v->conflicts.json);
 	tally_buf_fini(&v->gaps.json);
@@ -126,15 +133,23 @@ static bool is_disk_full(struct host *h, const struct node_view *node)
 	return cluster_self(h->parts.cluster).is_leader_full;
 }
 
-/* Predict the refusals that the leader decides, rather than the plan. */
+/* Predict the refusals that the leader decides, rather than the plan. It would
+ * refuse a batch only after the earlier ones have been applied. */
 static void check_space(struct undo_preview *v, struct host *h,
     struct store_txn *t, const struct node_view *node,
     const struct undo_plan *p)
 {
 	const uint64_t max = h->opts.conf->max_store_bytes;
+	const bool is_divided = undo_batches(p) > 1;
+	const uint64_t disk_bytes =
+	    MAX(p->effect.grows ? p->effect.writes : 0, p->history_records);
 
 	v->needs_space = p->effect.grows > 0;
-	if (!v->is_dry_run || !v->needs_space || v->summary.n[UNDO_F_PROBLEM])
+	if (v->summary.n[UNDO_F_PROBLEM] || (!v->is_dry_run && !is_divided))
+		return;
+	if (is_divided && disk_bytes > budget_retains(node->disk.allowance))
+		v->summary.n[UNDO_F_PROBLEM] = UNDO_DISK_FULL;
+	if (!v->needs_space)
 		return;
 	if (is_disk_full(h, node)) {
 		v->summary.n[UNDO_F_PROBLEM] = UNDO_DISK_FULL;
@@ -147,21 +162,45 @@ static void check_space(struct undo_preview *v, struct host *h,
 int undo_preview_make(struct undo_preview *v, struct host *h,
     struct store_txn *t, struct undo_plan *out)
 {
+	struct undo_opts opts = {.pending_bytes = v->pending_bytes};
 	struct node_view node;
 	int err;
 
+	if (v->cmd->type == CMD_REVERT) {
+		opts.atomic_entries = tally_batch_entries(UNDO_LARGE_CHANGE);
+		opts.batch_entries = tally_batch_entries(BATCH_ENTRIES);
+	}
 	/* This node's disk stands in for the leader's, so it must not keep the
 	 * command from being proposed. */
 	node = node_view(h->parts.node);
-	err = undo_plan_make(t, v->cmd, cluster_clock_ns() / NS_PER_MS,
+	err = undo_plan_preview(t, v->cmd, cluster_clock_ns() / NS_PER_MS,
 	    v->is_dry_run ? budget_retains(node.disk.allowance) : UINT64_MAX,
-	    out);
+	    opts, out);
+	v->revision = store_state(t)->revision;
+	v->history_bytes = out->history_bytes;
 	v->summary = out->summary;
 	v->writes = out->effect.writes;
 	check_space(v, h, t, &node, out);
+	v->batches = out->batches;
+	v->batch_items = out->batch_items;
+	out->batches = out->batch_items = tally_buf(0);
 	if (!err)
 		err = list_items(v, t, out);
 	return err ? err : list_gaps(v, t, out);
+}
+
+/* Say whether the plan is atomic, and warn if one of its steps is large. */
+static void put_steps(const struct undo_preview *v, struct json_writer *out)
+{
+	const struct undo_batch *all = (const void *)v->batches.p;
+	const size_t count = v->batches.len / sizeof(*all);
+	uint64_t largest = count ? 0 : undo_changes(&v->summary);
+
+	for (size_t i = 0; i < count; i++)
+		largest = MAX(largest, all[i].entries);
+	if (count > 1)
+		json_u64(out, "batches", count);
+	undo_put_pause(largest, out);
 }
 
 void undo_preview_put(struct undo_preview *v, uint64_t revision,
@@ -169,6 +208,8 @@ void undo_preview_put(struct undo_preview *v, uint64_t revision,
 {
 	json_bool(out, "dry_run", v->is_dry_run);
 	undo_put_result(v->cmd, &v->summary, revision, saved, out);
+	if (v->is_dry_run && !v->summary.n[UNDO_F_PROBLEM])
+		put_steps(v, out);
 	json_bool(out, "truncated",
 	    v->changes.is_truncated || v->conflicts.is_truncated);
 	if (v->is_dry_run)

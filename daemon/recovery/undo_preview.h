@@ -17,11 +17,15 @@ struct undo_preview {
 	bool is_dry_run;
 	/* The recovery point that names the tenants with DIFF_NEW_TENANT. */
 	struct store_txn *point;
+	uint64_t pending_bytes; /* see struct undo_opts */
 
 	/* The caller replaces this with the result of the command. */
 	struct undo_summary summary;
-	bool needs_space; /* a full store or disk does not admit the command */
-	uint64_t writes;  /* see cmd_undo.planned_writes */
+	bool needs_space;  /* a full store or disk does not admit the command */
+	uint64_t writes;   /* see cmd_undo.planned_writes */
+	uint64_t revision; /* of the state that was planned */
+	uint64_t history_bytes; /* these three are those of the plan */
+	struct tally_buf batches, batch_items;
 	struct undo_list changes, conflicts, gaps;
 	struct tally_errmsg lock_warning; /* may be empty */
 

@@ -200,7 +200,7 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		    "ask their owner or root, or revert the rest with a path and --skip-conflicts");
 	case UNDO_TOO_LARGE:
 		return tally_fail(msg, TALLY_ETOOBIG,
-		    "the selection exceeds the limits for one atomic change (%d changes, or fewer if modes apply; 192 MiB); "
+		    "the selection exceeds the limits (%d changes; 192 MiB in one step); "
 		    "narrow it by tenant, path or time, or restore offline",
 		    UNDO_CHANGES_MAX);
 	case UNDO_HAS_CONFLICTS:
@@ -289,9 +289,6 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 
 /* --- results */
 
-/* Entries that one command can change without a noticeable pause. */
-enum { LARGE_CHANGE = 10000 };
-
 /* Return what precedes a path of both namespaces in a `tally restore` command.
  * As an operand, a few would be taken for an option or refused as ambiguous. */
 static const char *path_separator(struct tally_bytes path)
@@ -301,20 +298,25 @@ static const char *path_separator(struct tally_bytes path)
 		   : " ";
 }
 
-static void format_undo(const struct cmd *cmd, const struct undo_summary *s,
+void undo_format(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct tally_buf *text)
 {
 	const bool is_partial = cmd->undo.omits_keys || cmd->undo.omits_blobs;
+	const uint64_t first = s->n[UNDO_F_FIRST_BATCH];
 
-	if (s->n[UNDO_F_IS_RECORDED])
-		tally_buf_printf(text, "tally revert %" PRIu64 "%s", revision,
+	if (s->n[UNDO_F_IS_RECORDED]) {
+		tally_buf_str(text, "tally revert ");
+		if (first && first < revision)
+			tally_buf_printf(text, "%" PRIu64 "-", first);
+		tally_buf_printf(text, "%" PRIu64 "%s", revision,
 		    !cmd->tenant.len && s->n[UNDO_F_OTHER_TENANTS]
 			? " --all-tenants"
 			: "");
-	else if (saved)
+	} else if (saved) {
 		tally_buf_printf(text,
 		    "tally restore %s --saved \"$(tally backup create)\"",
 		    saved);
+	}
 	if (text->len && cmd->tenant.len &&
 	    !(s->n[UNDO_F_IS_RECORDED] && tally_tenant_is_default(cmd->tenant)))
 		tally_buf_printf(text, " -t %.*s", (int)cmd->tenant.len,
@@ -338,7 +340,7 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 {
 	struct tally_buf text = tally_buf(SIZE_MAX);
 
-	format_undo(cmd, s, revision, saved, &text);
+	undo_format(cmd, s, revision, saved, &text);
 	if (text.len)
 		json_bytes(out, "undo", tally_buf_bytes(&text));
 	tally_buf_fini(&text);
@@ -353,7 +355,7 @@ void undo_explain_incomplete(const struct cmd *cmd,
 	if (!lost_chunks)
 		return;
 	if (revision)
-		format_undo(cmd, s, revision, saved, &undo);
+		undo_format(cmd, s, revision, saved, &undo);
 	(void)tally_fail(out, TALLY_ECORRUPT,
 	    "%" PRIu64
 	    " lost blob chunks cannot be restored from this source, but everything else was restored; "
@@ -361,6 +363,20 @@ void undo_explain_incomplete(const struct cmd *cmd,
 	    lost_chunks, undo.len ? "; to undo this: " : "", (int)undo.len,
 	    undo.len ? (const char *)undo.p : "");
 	tally_buf_fini(&undo);
+}
+
+/* Name the first entry that a batch has left alone, which no list has. */
+static void put_late_conflict(
+    const struct undo_summary *s, struct json_writer *out)
+{
+	struct tally_errmsg msg;
+
+	(void)tally_fail(&msg, 0,
+	    "entries that had a conflict only during the revert were left as they are; "
+	    "the first, %s%.*s, %s",
+	    name_prefix(s), MIN(s->path_len, SHOWN_PATH_MAX),
+	    (const char *)s->path, conflicts[s->n[UNDO_F_CONFLICT]].cause);
+	json_text(out, "warning", tally_bytes_str(msg.text));
 }
 
 void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
@@ -371,16 +387,25 @@ void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
 	json_u64(out, "removed", s->n[UNDO_F_REMOVED]);
 	json_u64(out, "expired", s->n[UNDO_F_EXPIRED]);
 	json_u64(out, "skipped",
-	    cmd->undo.policy == UNDO_SKIP ? s->n[UNDO_F_CONFLICTS] : 0);
-	if (!revision && !s->n[UNDO_F_PROBLEM] &&
-	    undo_changes(s) > LARGE_CHANGE)
+	    cmd->undo.policy == UNDO_SKIP || !s->n[UNDO_F_PROBLEM]
+		? s->n[UNDO_F_CONFLICTS]
+		: 0);
+	if (!revision)
+		return;
+	if (s->n[UNDO_F_FIRST_BATCH] && s->n[UNDO_F_FIRST_BATCH] < revision)
+		json_u64(out, "first_revision", s->n[UNDO_F_FIRST_BATCH]);
+	json_u64(out, "revision", revision);
+	put_undo(cmd, s, revision, saved, out);
+	if (s->n[UNDO_F_FIRST_BATCH] && s->n[UNDO_F_CONFLICT])
+		put_late_conflict(s, out);
+}
+
+void undo_put_pause(uint64_t entries, struct json_writer *out)
+{
+	if (entries > UNDO_LARGE_CHANGE)
 		json_strf(out, "pause_warning",
 		    "%" PRIu64 " entries would change in one step. "
 		    "All clients will wait for it, which takes seconds for every 100,000 entries, "
 		    "and their locks may expire meanwhile",
-		    undo_changes(s));
-	if (!revision)
-		return;
-	json_u64(out, "revision", revision);
-	put_undo(cmd, s, revision, saved, out);
+		    entries);
 }

@@ -9,6 +9,9 @@
 #include "base/json_writer.h"
 #include "fsm/undo/undo.h"
 
+/* Entries that one command can change without a noticeable pause. */
+enum { UNDO_LARGE_CHANGE = 10000 };
+
 /* One array in a response, which is cut at 16 MiB. It must not be moved. */
 struct undo_list {
 	struct tally_buf json; /* the owner frees it */
@@ -40,6 +43,11 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg);
  * or NULL. */
 void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out);
+/* Append that command to text, or nothing if there is none. */
+void undo_format(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, const char *saved, struct tally_buf *text);
+/* Add a warning to a preview if one step changes too many entries. */
+void undo_put_pause(uint64_t entries, struct json_writer *out);
 /* Describe a restore that has left lost_chunks unreadable, with the command
  * that undoes it. out is unchanged if there are none. */
 void undo_explain_incomplete(const struct cmd *cmd,

@@ -21,6 +21,11 @@ bool tally_order_is_forced(void)
 	return false;
 }
 
+unsigned tally_batch_entries(unsigned usual)
+{
+	return usual;
+}
+
 void tally_report_malformed(
     const char *method, const char *target, const char *error)
 {

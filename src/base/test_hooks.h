@@ -24,6 +24,10 @@ bool tally_wait_is_forced(void);
 /* Report whether a client must try its URLs in the given order. */
 bool tally_order_is_forced(void);
 
+/* Return the size of a batch, or the limit from which work is divided into
+ * batches. A test build may lower both. */
+unsigned tally_batch_entries(unsigned usual);
+
 /* Declare that the daemon has refused a request as malformed. A test build
  * records that, since the caller may hide the failure behind a fallback. */
 void tally_report_malformed(

@@ -471,6 +471,8 @@ int cli_job(struct cli *c);
 /* Like cli_send, for a slow operation NAME. On a terminal, show the progress
  * that NAME_status reports meanwhile. */
 int cli_send_with_progress(struct cli *c);
+/* The same for cli_request. */
+int cli_request_with_progress(struct cli *c);
 
 /* --- print.c */
 

@@ -117,7 +117,8 @@ static bool follow(void *arg)
 	return false;
 }
 
-int cli_send_with_progress(struct cli *c)
+static int call_with_progress(struct cli *c,
+    int (*send)(struct cli *c, const struct tally_request *settings))
 {
 	struct follower f = {
 	    .cli = c, .next_ms = tally_clock_mono_ms() + JOB_POLL_MAX_MS};
@@ -126,15 +127,25 @@ int cli_send_with_progress(struct cli *c)
 	int status;
 
 	if (!isatty(STDERR_FILENO))
-		return cli_send(c, NULL);
+		return send(c, NULL);
 	(void)snprintf(
 	    status_op, sizeof(status_op), "%s_status", c->call.op->name);
 	call_init(&f.call, op_find(status_op));
 	if (id)
 		call_put_text(&f.call, "id", id);
-	status = cli_send(
-	    c, &(struct tally_request){.interrupted = follow, .arg = &f});
+	status =
+	    send(c, &(struct tally_request){.interrupted = follow, .arg = &f});
 	(void)fputs("\033[K", stderr);
 	call_fini(&f.call);
 	return status;
+}
+
+int cli_send_with_progress(struct cli *c)
+{
+	return call_with_progress(c, cli_send);
+}
+
+int cli_request_with_progress(struct cli *c)
+{
+	return call_with_progress(c, cli_request);
 }

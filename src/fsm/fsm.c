@@ -343,6 +343,8 @@ static bool fsm_ttl_is_too_short(const struct fsm_ctx *c, const struct cmd *op)
  * has passed. */
 static bool fsm_is_transient(const struct cmd *op, int refusal)
 {
+	if (op->type == CMD_REVERT && op->undo.batch.totals.len)
+		return refusal; /* the retry resumes the revert */
 	return refusal == TALLY_EBUSY || refusal == TALLY_ECLOCK ||
 	       refusal == TALLY_EAUTH || refusal == TALLY_EAGAIN ||
 	       (refusal == TALLY_ESTALE && op->type == CMD_RESTORE_COMMIT);

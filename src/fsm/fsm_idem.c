@@ -71,6 +71,7 @@ static int hash_command(
 	if (op.type == CMD_RESTORE || op.type == CMD_REVERT) {
 		op.undo.revision = op.undo.first = op.undo.last = 0;
 		op.undo.ranges.len = 0;
+		op.undo.batch = (struct cmd_batch){0};
 	}
 	if (op.type == CMD_RESTORE || op.type == CMD_REVERT ||
 	    op.type == CMD_RESTORE_COMMIT)
@@ -145,10 +146,10 @@ static struct tally_bytes queue_key(uint8_t buf[QUEUE_KEY_LEN], uint64_t owner,
 	return tally_bytes(buf, QUEUE_KEY_LEN);
 }
 
-static bool is_aged(const struct fsm_ctx *c, uint64_t time_ns)
+static bool is_aged(int64_t now_ns, uint64_t time_ns)
 {
 	return (int64_t)time_ns <
-	       c->now_ns - (int64_t)FSM_IDEM_AGE_MAX_S * NS_PER_S;
+	       now_ns - (int64_t)FSM_IDEM_AGE_MAX_S * NS_PER_S;
 }
 
 /* Count a record (sign 1), or stop counting it (sign -1). */
@@ -183,31 +184,66 @@ static int record_drop(struct fsm_ctx *c, uint64_t owner,
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
+/* Get the record for op's idempotency key, even if it is aged. */
+static int record_get(struct store_txn *t, const struct cmd *op,
+    uint8_t key[KEY_LEN], struct tally_bytes *out)
+{
+	const int err = store_get(t, STORE_IDEM, record_key(op, key), out);
+
+	return !err && out->len < RECORD_HEAD_LEN ? TALLY_ECORRUPT : err;
+}
+
+static int record_result(struct tally_bytes rec, struct cmd_result *out)
+{
+	struct tally_reader in =
+	    tally_reader(rec.p + RECORD_HEAD_LEN, rec.len - RECORD_HEAD_LEN);
+
+	return cmd_result_decode(&in, out);
+}
+
+int fsm_idem_drop(struct fsm_ctx *c, const struct cmd *op)
+{
+	uint8_t key[KEY_LEN];
+	struct tally_bytes rec;
+	const int err = record_get(c->txn, op, key, &rec);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return record_drop(c, fsm_idem_owner(op->tenant, op->caller.tenant),
+	    key, get_le64(rec.p));
+}
+
+int query_idem_result(struct store_txn *t, const struct cmd *op, int64_t now_ns,
+    struct cmd_result *out)
+{
+	uint8_t key[KEY_LEN];
+	struct tally_bytes rec;
+	const int err = record_get(t, op, key, &rec);
+
+	if (err || is_aged(now_ns, get_le64(rec.p)))
+		return err ? err : TALLY_ENOTFOUND;
+	return record_result(rec, out);
+}
+
 int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
     const uint8_t request[FSM_IDEM_HASH_LEN], struct cmd_result *r,
     bool *out_found)
 {
 	uint8_t key[KEY_LEN];
 	struct tally_bytes rec;
-	struct tally_reader in;
-	int err = store_get(c->txn, STORE_IDEM, record_key(op, key), &rec);
+	const int err = record_get(c->txn, op, key, &rec);
 
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	if (rec.len < RECORD_HEAD_LEN)
-		return TALLY_ECORRUPT;
-	if (is_aged(c, get_le64(rec.p)))
-		return record_drop(c,
-		    fsm_idem_owner(op->tenant, op->caller.tenant), key,
-		    get_le64(rec.p));
+	if (is_aged(c->now_ns, get_le64(rec.p)))
+		return fsm_idem_drop(c, op);
 	*out_found = true;
 	if (memcmp(rec.p + 8, request, FSM_IDEM_HASH_LEN) != 0) {
 		r->err = TALLY_EINVAL; /* the key belongs to another request */
 		r->revision = store_state(c->txn)->revision;
 		return 0;
 	}
-	in = tally_reader(rec.p + RECORD_HEAD_LEN, rec.len - RECORD_HEAD_LEN);
-	return cmd_result_decode(&in, r);
+	return record_result(rec, r);
 }
 
 /* Get the oldest record of the first queue whose owner is not below from. */
@@ -242,7 +278,7 @@ static int queue_pop(struct fsm_ctx *c, uint64_t from, bool is_forced)
 	if (err)
 		return err;
 	time_ns = get_be64(first + QUEUE_HEAD_LEN);
-	if (!is_forced && !is_aged(c, time_ns))
+	if (!is_forced && !is_aged(c->now_ns, time_ns))
 		return TALLY_ENOTFOUND;
 	memcpy(key + 1, first + QUEUE_HEAD_LEN + 8, FSM_IDEM_HASH_LEN);
 	return record_drop(c, get_be64(first + 1), key, time_ns);

@@ -100,6 +100,7 @@ struct fsm_ctx {
 	uint64_t revision;     /* 0 until the first change */
 	uint32_t changes;      /* change records written under revision */
 	enum cmd_type command; /* that causes the changes */
+	uint64_t first_batch;  /* see struct history_change */
 	struct fsm_retained retained;
 	struct tally_bytes moved_to; /* while an undo moves an entry back */
 	bool defers_links;           /* during an undo; see fsm_link.c */
@@ -282,6 +283,8 @@ int fsm_history_chunk_used(
  * may be NULL. */
 int fsm_history_list_chunks(
     const struct entry *was, const struct entry *is, struct tally_buf *out);
+/* Report whether trimming may omit the chunks of a change before its turn. */
+bool fsm_history_may_shed(const struct history_change *change);
 /* Estimate the bytes that retaining such items will cost
  * the selected tenant. */
 int fsm_history_chunks_cost(
@@ -354,6 +357,8 @@ int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
     bool *out_found);
 int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
     const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r);
+/* Remove the record for op's idempotency key, if there is one. */
+int fsm_idem_drop(struct fsm_ctx *c, const struct cmd *op);
 /* Remove an owner's records, with *work as for fsm_chunks_purge. */
 int fsm_idem_purge(struct fsm_ctx *c, uint64_t owner, int64_t *work);
 

@@ -165,6 +165,10 @@ int query_limits(struct store_txn *t, struct tally_bytes tenant,
  * have all their idempotency records. */
 int query_idem_window(struct store_txn *t, struct tally_bytes tenant,
     int64_t now_ns, uint64_t *out_s) TALLY_MUST_CHECK;
+/* Get the result that is saved under op's idempotency key, for any request of
+ * its caller, or fail with TALLY_ENOTFOUND. The caller initializes out. */
+int query_idem_result(struct store_txn *t, const struct cmd *op, int64_t now_ns,
+    struct cmd_result *out) TALLY_MUST_CHECK;
 /* Everything that a tenant holds in the replicated state. */
 struct query_holdings {
 	struct query_limits quotas;

@@ -30,6 +30,13 @@ bool tally_order_is_forced(void)
 	return getenv("TEST_TALLY_IN_ORDER") != NULL;
 }
 
+unsigned tally_batch_entries(unsigned usual)
+{
+	const char *entries = getenv("TEST_BATCH_ENTRIES");
+
+	return entries ? (unsigned)strtoul(entries, NULL, 10) : usual;
+}
+
 /* tests/run examines this file after each test. */
 void tally_report_malformed(
     const char *method, const char *target, const char *error)

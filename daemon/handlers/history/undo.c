@@ -9,6 +9,7 @@
 
 #include "daemon/api/audit.h"
 #include "daemon/handlers/handlers.h"
+#include "daemon/recovery/backups.h"
 
 enum {
 	RUNNING_MAX = 4,
@@ -177,6 +178,12 @@ static void start_waiting(struct undos *s)
 	}
 }
 
+static void on_gone(struct http_req *req, void *undo)
+{
+	(void)req;
+	((struct undo *)undo)->is_abandoned = true;
+}
+
 int undo_submit(struct undo *u)
 {
 	struct request *r = u->request;
@@ -189,6 +196,7 @@ int undo_submit(struct undo *u)
 		return request_fail(r, TALLY_EBUSY,
 		    "too many reverts and restores are waiting; try again");
 	(void)request_ref(r);
+	http_req_on_gone(r->http, on_gone, u);
 	list_add_tail(&s->waiting, &u->waiting);
 	s->waiting_count++;
 	start_waiting(s);
@@ -313,6 +321,7 @@ int handle_revert(struct request *r, const struct revert_args *a)
 	u->is_dry_run = a->dry_run || !a->yes;
 	u->selects_edits =
 	    is_latest || (a->has_revisions && !a->exact && !a->all_tenants);
+	u->is_exact = a->exact;
 	u->revisions = a->has_revisions ? a->revisions : NULL;
 	u->since = a->has_since ? a->since : NULL;
 	u->until = a->has_until ? a->until : NULL;
@@ -332,4 +341,31 @@ int handle_revert(struct request *r, const struct revert_args *a)
 	if (!err && a->has_revisions)
 		err = set_revisions(u, a->revisions);
 	return err ? err : undo_submit(u);
+}
+
+/* Report whether u is a revert of r's client that has begun its batches. */
+static bool is_own_revert(const struct request *r, const struct undo *u)
+{
+	const struct client *a = &r->client, *b = &u->request->client;
+
+	return u->job.progress.total && u->request->op == op_find("revert") &&
+	       tally_bytes_eq(a->tenant, b->tenant) &&
+	       tally_bytes_eq(a->caller.key_id, b->caller.key_id) &&
+	       a->caller.uid == b->caller.uid;
+}
+
+int handle_revert_status(struct request *r)
+{
+	const struct undos *s = host_state(r->host, &undo_service);
+	uint64_t done = 0, total = 0;
+
+	for (size_t i = 0; i < RUNNING_MAX; i++) {
+		if (!s->running[i] || !is_own_revert(r, s->running[i]))
+			continue;
+		done += s->running[i]->job.progress.done;
+		total += s->running[i]->job.progress.total;
+	}
+	backups_progress_json(
+	    total ? "applying" : "", "entries", done, total, reply_begin(r));
+	return reply_json_line(r);
 }

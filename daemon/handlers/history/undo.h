@@ -3,7 +3,8 @@
  * A request to revert or restore. It waits for one of a few job threads, which
  * resolves its points, previews its plan (fsm/undo/undo.h), makes sure that the
  * chunks of its blobs are stored, and proposes one command. The state machine
- * then plans again, so nothing depends on the preview being current.
+ * then plans again, so nothing depends on the preview being current. A large
+ * revert proposes one command for each batch, until its client leaves.
  * The preview of an apply takes the same queue, and is always a dry run.
  *
  * API thread only, except for undo_run.
@@ -22,6 +23,8 @@ struct undo {
 	bool is_dry_run;
 	bool may_restore;   /* the client */
 	bool selects_edits; /* by its ranges, or else the latest at its path */
+	bool is_exact;      /* its ranges have nothing but revisions */
+	uint64_t pending_bytes; /* see struct undo_opts */
 	/* Each may be NULL. */
 	const char *since, *until, *revisions;
 	const char *point;  /* to restore; NULL if the source is elsewhere */
@@ -42,6 +45,7 @@ struct undo {
 	struct host *host;
 	struct tally_buf *out;
 	struct job job;
+	atomic_bool is_abandoned; /* by the client */
 	struct list waiting;
 };
 

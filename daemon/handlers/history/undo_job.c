@@ -2,7 +2,7 @@
 /* The steps of a revert or restore that run on a job thread; see undo.h. */
 #include <config.h>
 
-#include "daemon/handlers/history/undo.h"
+#include "daemon/handlers/history/undo_priv.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -13,41 +13,11 @@
 #include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/recovery/job_command.h"
-#include "daemon/recovery/restore.h"
-#include "daemon/recovery/undo_expired.h"
-#include "daemon/recovery/undo_guard.h"
-#include "daemon/recovery/undo_preview.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/user_name.h"
 #include "fsm/effect.h"
 #include "fsm/history/history_edit.h"
 #include "wire/api/name.h"
-
-struct run {
-	struct undo *undo;
-	struct cmd *cmd;
-	struct tally_errmsg *msg;
-	struct store_txn *txn;
-	struct tally_buf points; /* as the client has given them */
-	/* Of a revert: what replaces the members of the command. */
-	struct tally_buf ranges, author;
-	struct tally_buf edits; /* struct edit_name, of those in the ranges */
-	struct undo_doubt doubt;
-	struct tally_bytes given_author;
-
-	char tenant[TALLY_TENANT_MAX + 1]; /* that the client has named */
-
-	struct undo_expired expired; /* of a revert */
-
-	struct restore_facts facts;
-	struct undo_preview preview;
-	int refusal; /* of the preview */
-	bool has_items;
-	uint64_t first;         /* revision of the tenant's window */
-	struct tally_buf blobs; /* each a stage item: its path and chunks */
-	struct tally_buf
-	    rebuilt; /* each a tenant's name and an item of CMD_CHUNKS */
-};
 
 /* --- backups */
 
@@ -187,18 +157,27 @@ static int add_edit(struct run *r, struct edit_reader *found, int err,
 }
 
 /* Select a range: if it is that of an edit, then only that edit. Either end may
- * lie within a save, of which a part must not be undone. */
+ * lie within a save, of which a part must not be undone. In all tenants, the
+ * only edits are the batches of reverts. */
 static int resolve_range(
     struct run *r, uint32_t tenant, uint64_t first, uint64_t last)
 {
 	struct edit_reader found;
 	int err = TALLY_ENOTFOUND;
 
-	if (first < last)
+	if (first < last && (tenant || !r->cmd->tenant.len))
+		err = add_edit(r, &found,
+		    edit_find_batches(r->txn, tenant, first, last, &found), 0,
+		    0);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	if (first < last && r->undo->selects_edits)
 		err = add_edit(r, &found,
 		    edit_find_range(r->txn, tenant, first, last, &found), 0, 0);
 	if (err == TALLY_ENOTFOUND)
 		add_range(r, first, last);
+	if (!r->undo->selects_edits)
+		return 0;
 	for (int i = 0;
 	     i < 1 + (first < last) && (!err || err == TALLY_ENOTFOUND); i++)
 		err = add_edit(r, &found,
@@ -261,7 +240,11 @@ static int resolve_revert(struct run *r)
 	    .cmd = r->cmd,
 	    .msg = r->msg,
 	    .may_restore = u->may_restore};
-	if (!err && u->since)
+	if (!err && !r->is_retry)
+		err = undo_resume(r, tenant.id);
+	if (err || r->cmd->undo.batch.base)
+		return err;
+	if (u->since)
 		err = resolve_bound(r, u->since, &r->cmd->undo.first);
 	if (!err)
 		err = point_include_listed(r->txn,
@@ -277,7 +260,9 @@ static int resolve_revert(struct run *r)
 		r->cmd->undo.last = store_state(r->txn)->revision;
 	if (!err && !(err = history_window(r->txn, tenant.id, &w)))
 		r->first = r->expired.first = w.first;
-	return err || !u->selects_edits ? err : resolve_edits(r, tenant.id);
+	if (err || u->is_exact || (!u->selects_edits && !u->revisions))
+		return err;
+	return resolve_edits(r, tenant.id);
 }
 
 /* The history of a deleted tenant went with it. Fail if the restore may need
@@ -568,7 +553,7 @@ static void put_confirmation(const struct run *r, struct json_writer *out)
 	put_scope(r->cmd, &text);
 	if (u->revisions)
 		tally_buf_printf(&text, " %s%s", u->revisions,
-		    u->selects_edits ? "" : " --exact");
+		    u->is_exact ? " --exact" : "");
 	else if (u->selects_edits)
 		tally_buf_printf(&text, " %s", (const char *)r->edits.p);
 	if (u->since)
@@ -726,12 +711,28 @@ static void repair(struct run *r)
 	    *u->backup.manifest.id ? &u->query : &revision, &r->facts);
 }
 
+static int check_retry(struct run *r)
+{
+	struct cmd_result saved;
+	int err;
+
+	if (!r->cmd->idem.len || r->undo->is_dry_run)
+		return 0;
+	cmd_result_init(&saved);
+	err = query_idem_result(r->txn, r->cmd, cluster_clock_ns(), &saved);
+	cmd_result_fini(&saved);
+	r->is_retry = !err;
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 /* Fails if the selection is refused. If only the plan is, r->msg says why. */
 static int prepare(struct run *r)
 {
 	const uint64_t *problem = &r->preview.summary.n[UNDO_F_PROBLEM];
 	int err = store_begin_read(r->undo->host->opts.store, &r->txn);
 
+	if (!err)
+		err = check_retry(r);
 	if (!err)
 		err = r->cmd->type == CMD_REVERT ? resolve_revert(r)
 						 : resolve_restore(r);
@@ -829,22 +830,27 @@ static int claim_rebuilt(struct run *r)
 	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
 }
 
-/* Refuse a doubtful edit, unless this is the retry of a revert that succeeded.
- * A command that selects nothing obtains the saved result of that. */
-static int refuse_unless_retry(struct run *r)
+int undo_store_chunks(struct run *r)
 {
-	struct undo *u = r->undo;
 	int err;
 
-	if (!r->cmd->idem.len)
-		return r->refusal;
+	r->cmd->chunk_epoch = blob_epoch(r->undo->host->parts.blob);
+	err = claim_rebuilt(r);
+	return err ? err : ensure_chunks(r);
+}
+
+/* Obtain the saved result of a revert, with a command that selects nothing. The
+ * first attempt may have changed what the request would now select. */
+static int repeat_result(struct run *r)
+{
+	struct undo *u = r->undo;
+
 	r->cmd->undo.last = 0;
-	tally_buf_reset(&r->edits);
-	err = job_undo(
+	r->cmd->undo.ranges.len = 0;
+	if (!u->revisions)
+		tally_buf_reset(&r->edits);
+	return job_undo(
 	    &u->job, r->cmd, false, &r->preview.summary, &u->revision, r->msg);
-	if (err == TALLY_ENOTFOUND)
-		return explain_doubt(r);
-	return err;
 }
 
 static int execute(struct run *r)
@@ -854,22 +860,21 @@ static int execute(struct run *r)
 	const uint64_t problem = s->n[UNDO_F_PROBLEM];
 	int err = 0;
 
-	if (r->doubt.last)
-		return refuse_unless_retry(r);
-	/* With the client's idempotency key, this may be a retry whose first
-	 * attempt has made the plan empty, or given it conflicts. */
-	if (problem && !(r->cmd->idem.len && problem == UNDO_HAS_CONFLICTS))
+	if (r->is_retry && r->cmd->type == CMD_REVERT)
+		return repeat_result(r);
+	/* The first attempt may have given the plan conflicts. */
+	if (problem && !(r->is_retry && problem == UNDO_HAS_CONFLICTS))
 		return r->refusal;
-	if (r->cmd->idem.len || undo_changes(s)) {
+	if (r->cmd->idem.len || undo_changes(s) || r->cmd->undo.batch.base) {
 		r->cmd->undo.planned_writes = r->preview.writes;
-		err = claim_rebuilt(r);
-		if (!err)
-			err = ensure_chunks(r);
-		if (!err)
+		err = undo_store_chunks(r);
+		if (!err && r->preview.batches.len)
+			err = undo_run_batches(r);
+		else if (!err)
 			err = job_undo(&u->job, r->cmd, r->preview.needs_space,
 			    &r->preview.summary, &u->revision, r->msg);
 	}
-	if (u->revision)
+	if (!err && u->revision)
 		tally_log(TALLY_LOG_INFO,
 		    r->cmd->type == CMD_REVERT ? "revert completed"
 					       : "restore completed",
@@ -922,11 +927,15 @@ static void report(struct run *r, struct tally_buf *out)
 	if (u->since || (r->first && !r->cmd->undo.ranges.len))
 		json_u64(&w, "since_revision",
 		    u->since ? r->cmd->undo.first - 1 : r->first);
-	if (u->until || (is_revert_preview && r->cmd->undo.last != UINT64_MAX))
+	if (u->until || (is_revert_preview && !r->cmd->undo.batch.base &&
+			    r->cmd->undo.last != UINT64_MAX))
 		json_u64(&w, "until_revision", r->cmd->undo.last);
 	if (is_revert_preview && r->doubt.last)
 		put_doubt(r, &w);
-	if (is_revert_preview && !r->refusal && has_command(r->cmd))
+	if (r->cmd->undo.batch.base)
+		json_u64(
+		    &w, "resumed_revision", r->totals.n[UNDO_F_FIRST_BATCH]);
+	else if (is_revert_preview && !r->refusal && has_command(r->cmd))
 		put_confirmation(r, &w);
 	undo_preview_put(&r->preview, u->revision, saved, r->msg->text, &w);
 	(void)json_finish_line(&w);
@@ -972,12 +981,19 @@ static int run_tree(struct undo *u)
 	while (!err && apply_visible(apply) < index)
 		err = job_pause(&u->job, deadline_ms) ? 0 : TALLY_EAGAIN;
 	undo_preview_init(&v, &u->cmd, true);
+	v.pending_bytes = u->pending_bytes;
 	if (!err && !(err = store_begin_read(u->host->opts.store, &t)))
 		err = plan_tree(u, &v, t);
 	store_abort(t);
 	if (!err) {
 		json_begin(&w, u->out);
 		undo_put_result(&u->cmd, &v.summary, 0, NULL, &w);
+		json_u64(&w, "history_bytes", v.history_bytes);
+		json_bool(&w, "retained",
+		    v.summary.n[UNDO_F_IS_RECORDED] ||
+			!undo_changes(&v.summary));
+		if (!v.summary.n[UNDO_F_PROBLEM])
+			undo_put_pause(undo_changes(&v.summary), &w);
 		if (v.summary.n[UNDO_F_PROBLEM] &&
 		    undo_explain_tree(&v.summary, &refusal))
 			json_bytes(
@@ -996,10 +1012,8 @@ static int run_tree(struct undo *u)
 static int run_steps(struct run *r)
 {
 	struct undo *u = r->undo;
-	const uint64_t chunk_epoch = blob_epoch(u->host->parts.blob);
 	int err = u->is_outside ? 0 : prepare(r);
 
-	r->cmd->chunk_epoch = chunk_epoch;
 	if (!err && !u->is_outside) {
 		if (!u->is_dry_run)
 			err = execute(r);
@@ -1026,7 +1040,8 @@ static void explain_failure(struct undo *u, int err)
 
 	if (!*msg->text)
 		(void)tally_fail(msg, err, "%s", tally_err_text(err));
-	if (err == TALLY_EUNKNOWN || u->is_outside || u->is_dry_run)
+	if (err == TALLY_EUNKNOWN || u->is_outside || u->is_dry_run ||
+	    u->revision)
 		return;
 	tally_fail_prefix(msg, "nothing was %s",
 	    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
@@ -1058,6 +1073,7 @@ static int run_undo(struct undo *u)
 	r.given_author = u->cmd.undo.author;
 	u->cmd.undo.author = tally_buf_bytes(&r.author);
 	undo_preview_init(&r.preview, &u->cmd, u->is_dry_run);
+	cmd_result_init(&r.unfinished);
 	tally_buf_init(&r.blobs, SIZE_MAX);
 	tally_buf_init(&r.rebuilt, SIZE_MAX);
 	if (!err)
@@ -1066,6 +1082,7 @@ static int run_undo(struct undo *u)
 		explain_failure(u, err);
 	u->cmd.undo.points.len = u->cmd.undo.author.len = 0;
 	u->cmd.undo.ranges.len = 0;
+	cmd_result_fini(&r.unfinished);
 	tally_buf_fini(&r.points);
 	tally_buf_fini(&r.ranges);
 	tally_buf_fini(&r.author);

@@ -31,7 +31,8 @@ struct load {
 	struct blob_list lists[CMD_TXN_MAX];
 	unsigned n_lists;
 	bool ignored_owners;
-	bool is_preview; /* of an apply; its chunks need not exist */
+	bool is_preview;        /* of an apply; its chunks need not exist */
+	uint64_t pending_bytes; /* of a preview; see struct undo_opts */
 };
 
 static void add_step(struct load *l, const struct cmd *cmd)
@@ -445,6 +446,7 @@ static int preview_tree(struct request *r)
 
 	undo_init(u, r, CMD_TREE_COMMIT);
 	u->is_dry_run = true;
+	u->pending_bytes = l->pending_bytes;
 	u->cmd.space = (uint8_t)r->space;
 	u->cmd.fence = r->headers.fence;
 	u->cmd.key = l->cmd.key;
@@ -497,6 +499,7 @@ int handle_apply(struct request *r, const struct apply_args *a)
 
 	l->add = add_item;
 	l->is_preview = a->dry_run;
+	l->pending_bytes = a->history_bytes;
 	l->propose = a->dry_run ? preview_tree : propose_tree;
 	l->cmd = (struct cmd){.type = steps[a->step],
 	    .key = arena_copy(&r->arena, tally_path_trim(a->prefix)),
@@ -512,6 +515,8 @@ int handle_apply(struct request *r, const struct apply_args *a)
 		    r, TALLY_EINVAL, "only keys and blobs can be applied");
 	if (dump_check_key(l->cmd.key, &r->msg))
 		return TALLY_EINVAL;
+	if (a->has_history_bytes && !a->dry_run)
+		return request_reject(r, "history_bytes", "dry_run");
 	if (a->dry_run &&
 	    (l->cmd.type != CMD_TREE_COMMIT || a->has_stage || a->parts))
 		return request_fail(r, TALLY_EINVAL,

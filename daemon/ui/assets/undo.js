@@ -69,6 +69,7 @@ function planOf(result, tenant, source) {
   const isEmpty = !total(result) && !result.tenants_created && !result.repaired_chunks;
   return {result, isRefused: !!refusal || isEmpty, effect: [
     source, h('p', {}, h('strong', {}, isEmpty ? 'Nothing would change' : tally(result)), tenant ? [' in the tenant ', code(tenant)] : ' in all tenants', '.',
+      result.batches && ` This runs in ${count(result.batches)} batches, not atomically.`,
       result.tenants_created > 0 && ` This creates ${plural(result.tenants_created, 'tenant')}.`),
     pathList(changes, c => pathLine(c.op, name(c)), Math.max(changes.length, total(result))),
     pathList(conflicts, c => pathLine('conflict', name(c), ' ', h('span.muted', {}, c.message))),
@@ -76,9 +77,10 @@ function planOf(result, tenant, source) {
     refusal && h('p.error', {}, result.skipped || !conflicts.length ? sentence(refusal) : 'Conflicts prevent this. Choose above how to treat them.')]};
 }
 
-// Report a change, and offer to revert its revision. tenant is undefined for all.
-export function offerUndo(text, tenant, revision, onChange) {
-  notify(text, ' ', revision > 0 && button('Undo', () => revert(tenant, {revisions: revision, all_tenants: !tenant}, onChange), '.small'));
+// Report a change, and offer to revert its revision, or its batches from first on. tenant is undefined for all.
+export function offerUndo(text, tenant, revision, onChange, first) {
+  const revisions = first ? `${first}-${revision}` : revision;
+  notify(text, ' ', revision > 0 && button('Undo', () => revert(tenant, {revisions, all_tenants: !tenant}, onChange), '.small'));
 }
 
 const conflictChooser = extra => select('Conflicts', {'': 'Change nothing', skip_conflicts: 'Skip those entries', ...extra});
@@ -101,7 +103,7 @@ export async function revert(tenant, selection, onChange, wording) {
     run: plan => call({until: plan.result.until_revision, yes: true}),
   });
   if (!result) return;
-  offerUndo(`Reverted: ${tally(result)}.`, tenant, result.undo && result.revision, onChange);
+  offerUndo(`Reverted: ${tally(result)}.`, tenant, result.undo && result.revision, onChange, result.first_revision);
   onChange();
 }
 

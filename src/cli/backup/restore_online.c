@@ -192,6 +192,10 @@ static void print_result(
 
 	cJSON_ArrayForEach(edit, cJSON_GetObjectItem(json, "edits"))(void)
 	    printf("edit %s\n", cJSON_GetStringValue(edit));
+	if (*cli_field(json, "resumed_revision"))
+		(void)printf(
+		    "continuing the revert that began at revision %s\n",
+		    cli_field(json, "resumed_revision"));
 	print_bound(c, json, "after", "since", "since_revision");
 	if (c->call.op == op_find("revert") && call_get(&c->call, "until"))
 		print_bound(c, json, "up to", "until", "until_revision");
@@ -206,6 +210,11 @@ static void print_result(
 		    source ? source : cli_field(json, "source"));
 	else
 		(void)fputs(is_preview ? "would revert" : "reverted", stdout);
+	if (*cli_field(json, "batches"))
+		(void)printf(" in %s batches, not atomically",
+		    cli_field(json, "batches"));
+	else if (*cli_field(json, "first_revision"))
+		(void)fputs(" in batches", stdout);
 	(void)printf(": %s added, %s changed, %s removed\n",
 	    cli_field(json, "added"), cli_field(json, "changed"),
 	    cli_field(json, "removed"));
@@ -433,7 +442,7 @@ static int send_selection(struct cli *c)
 	int err;
 
 	cli_wait_begin(c);
-	err = cli_request(c, NULL);
+	err = cli_request_with_progress(c);
 	refusal = c->response.error;
 	if (err == TALLY_ECOMPARE) {
 		call_put_text(&c->call, "dry_run", "true");

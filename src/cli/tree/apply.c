@@ -259,7 +259,7 @@ static const char *undo_of(const struct run *r, const cJSON *result)
 }
 
 /* Warn if the history will not retain the change. */
-static void check_history(const struct apply *a)
+static void check_history(struct apply *a)
 {
 	const struct tally_bytes top = tally_bytes_str(a->nodes->key);
 	struct cli *c = a->cli;
@@ -283,6 +283,7 @@ static void check_history(const struct apply *a)
 			   (tally_path_within(top, path) ||
 			       tally_path_within(path, top));
 	}
+	a->lacks_history = is_lost;
 	if (is_lost)
 		(void)fputs(
 		    "tally: warning: the history is off or excludes entries of this prefix, "
@@ -395,7 +396,7 @@ static int prepare(struct run *r)
 /* A refusal that can be foreseen deletes nothing. */
 static int delete_in_batches(struct run *r, bool commits)
 {
-	int status = apply_preview_batches(&r->apply);
+	int status = apply_preview_batches(&r->apply, &r->batches);
 
 	if (status || !commits)
 		return status;
@@ -413,7 +414,7 @@ static int perform(struct run *r)
 	cli_document_begin(&r->json);
 	status = prepare(r);
 	r->is_batched = r->deletes && r->apply.space != TALLY_SPACE_CACHE &&
-			count_changes(r) > CLI_LARGE_CHANGE;
+			apply_needs_batches(&r->apply);
 	if (!status && r->is_batched)
 		status = delete_in_batches(r, commits);
 	else if (!status && commits)

@@ -29,9 +29,10 @@ struct apply_node {
 struct apply {
 	struct cli *cli;
 	enum tally_space space;
-	char *prefix;      /* with a final slash */
-	uint32_t uid, gid; /* of new entries; others retain their owners */
-	char digest[65];   /* of the prefix when it was compared */
+	char *prefix;       /* with a final slash */
+	uint32_t uid, gid;  /* of new entries; others retain their owners */
+	char digest[65];    /* of the prefix when it was compared */
+	bool lacks_history; /* as a warning has said */
 
 	struct apply_node *nodes; /* by key; the first is the prefix */
 	size_t count;
@@ -81,11 +82,14 @@ int apply_check_signals(const struct apply *a);
 struct apply_batches {
 	uint64_t removed;     /* entries */
 	uint64_t first, last; /* revisions; 0 if nothing has changed */
-	char *undo; /* the command that reverts them, or NULL; to be freed */
+	char *undo;   /* the command that reverts them, or NULL; to be freed */
+	bool is_lost; /* one command will not be able to revert them */
 };
 
-/* Fail if any batch would now be refused. */
-int apply_preview_batches(struct apply *a);
+/* Return true if there is too much to remove in one command. */
+bool apply_needs_batches(const struct apply *a);
+/* Fail if any batch would now be refused. Set out->is_lost, with a warning. */
+int apply_preview_batches(struct apply *a, struct apply_batches *out);
 /* Remove the entries, and add what was done to *out, which starts as zeros.
  * After a signal, finish the current batch, and fail with the undo command. */
 int apply_delete_batches(struct apply *a, struct apply_batches *out);
@@ -96,6 +100,8 @@ int apply_delete_batches(struct apply *a, struct apply_batches *out);
 bool apply_differs(const struct apply *a, const struct apply_node *n);
 /* Send the differences. On success, the last response is that of the commit. */
 int apply_send(struct apply *a);
+/* Warn that the history lacks the room for what would be overwritten. */
+void apply_warn_unretained(const struct apply *a);
 /* Fail as apply_send would, but upload no chunks and store nothing. */
 int apply_preview(struct apply *a);
 

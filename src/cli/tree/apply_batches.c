@@ -17,12 +17,28 @@
 
 #include "base/mem.h"
 #include "base/text.h"
+#include "cli/backup/restore.h"
+#include "fsm/undo/undo.h"
 
 enum {
 	BATCH_ENTRIES = 1000,
 	BATCH_VALUE_BYTES = 8 << 20, /* which the history copies */
+	ATOMIC_VALUE_BYTES = 4 * BATCH_VALUE_BYTES,
+	/* What bringing back an entry adds to the history, besides its path. */
+	REVERT_BYTES = 640,
 	DEADLINE_MS = 120000,
 };
+
+bool apply_needs_batches(const struct apply *a)
+{
+	uint64_t entries = 0, bytes = 0;
+
+	for (size_t i = 0; i < a->count; i++) {
+		entries += apply_differs(a, &a->nodes[i]);
+		bytes += a->nodes[i].stored.value.len;
+	}
+	return entries > CLI_LARGE_CHANGE || bytes > ATOMIC_VALUE_BYTES;
+}
 
 /* Return the first node of the batch that ends before the node end. */
 static size_t batch_start(const struct apply *a, size_t end)
@@ -36,10 +52,12 @@ static size_t batch_start(const struct apply *a, size_t end)
 	return start;
 }
 
-/* Send the removal of the nodes [start, end). Returns a TALLY_E* code. */
-static int send_batch(
-    const struct apply *a, size_t start, size_t end, bool is_preview)
+/* Send the removal of the nodes [start, end), or its preview if there are
+ * history_bytes for that. Returns a TALLY_E* code. */
+static int send_batch(const struct apply *a, size_t start, size_t end,
+    const uint64_t *history_bytes)
 {
+	const bool is_preview = history_bytes;
 	struct cli *c = a->cli;
 	struct tally_buf body = tally_buf(SIZE_MAX);
 	int err;
@@ -56,8 +74,10 @@ static int send_batch(
 	cli_put_space(c, a->space);
 	call_put_text(&c->call, "prefix", a->prefix);
 	call_put_text(&c->call, "step", "remove");
-	if (is_preview)
+	if (is_preview) {
 		call_put_text(&c->call, "dry_run", "true");
+		call_put_number(&c->call, "history_bytes", *history_bytes);
+	}
 	err = cli_request(
 	    c, &(struct tally_request){.body = tally_buf_bytes(&body),
 		   .idempotency = cli_random_id(c),
@@ -68,26 +88,42 @@ static int send_batch(
 	return err;
 }
 
-int apply_preview_batches(struct apply *a)
+int apply_preview_batches(struct apply *a, struct apply_batches *out)
 {
 	struct bulk_progress progress = {.unit = "entries checked"};
 	struct cli *c = a->cli;
 	const char *refusal = "";
+	uint64_t history_bytes = 0;
 	int err = 0;
 
 	for (size_t end = a->count, start; end && !err && !*refusal;
 	     end = start) {
 		start = batch_start(a, end);
-		err = send_batch(a, start, end, true);
+		for (size_t i = start; i < end; i++)
+			history_bytes +=
+			    REVERT_BYTES + 4 * strlen(a->nodes[i].key);
+		err = send_batch(a, start, end, &history_bytes);
 		refusal = err ? "" : cli_field(cli_json(c), "refusal");
+		history_bytes = json_get_u64(cli_json(c), "history_bytes");
+		out->is_lost |= !cli_flag(cli_json(c), "retained");
 		progress.entries = a->count - start;
 		bulk_progress_show(c, &progress);
 	}
 	bulk_progress_clear(&progress);
 	if (err)
 		return cli_fail(c, c->cmd->name, err, c->response.error.text);
-	return *refusal ? cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal)
-			: CLI_DONE;
+	if (*refusal)
+		return cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal);
+	if (out->is_lost) {
+		apply_warn_unretained(a);
+	} else if (a->count > UNDO_CHANGES_MAX) {
+		out->is_lost = true;
+		(void)fprintf(stderr,
+		    "tally: warning: this cannot be undone by one command, which reverts at most %d changes; "
+		    "revert its subdirectories one by one, or delete them one by one\n",
+		    UNDO_CHANGES_MAX);
+	}
+	return CLI_DONE;
 }
 
 /* Add the response to a batch to *out. */
@@ -108,7 +144,7 @@ static void record_batch(const struct apply *a, struct apply_batches *out)
 		return; /* an earlier batch cannot be reverted */
 	free(out->undo);
 	out->undo = NULL;
-	if (strncmp(undo, verb, strlen(verb)) != 0)
+	if (out->is_lost || strncmp(undo, verb, strlen(verb)) != 0)
 		return;
 	/* The range includes the writes of other clients, so name the path. The
 	 * options that follow the revision in the response remain. */
@@ -136,7 +172,7 @@ int apply_delete_batches(struct apply *a, struct apply_batches *out)
 		if (apply_is_interrupted())
 			err = tally_fail(
 			    &c->response.error, TALLY_EINTR, "interrupted");
-		else if (!(err = send_batch(a, start, end, false)))
+		else if (!(err = send_batch(a, start, end, NULL)))
 			record_batch(a, out);
 		progress.entries = out->removed;
 		bulk_progress_show(c, &progress);

@@ -243,6 +243,15 @@ static int warn_unchecked(const char *reason)
 	return CLI_DONE;
 }
 
+void apply_warn_unretained(const struct apply *a)
+{
+	if (!a->lacks_history)
+		(void)fputs(
+		    "tally: warning: this cannot be undone, because the history or the disks lack the room to retain it; "
+		    "first take a backup, or raise the limit with `tally history limits --bytes SIZE`\n",
+		    stderr);
+}
+
 static int send_preview(struct sender *s)
 {
 	struct cli *c = s->apply->cli;
@@ -255,6 +264,8 @@ static int send_preview(struct sender *s)
 	if (err)
 		return fail(s, err);
 	cli_print_warning(cli_json(c), "pause_warning");
+	if (!*refusal && !cli_flag(cli_json(c), "retained"))
+		apply_warn_unretained(s->apply);
 	return *refusal ? cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal)
 			: CLI_DONE;
 }

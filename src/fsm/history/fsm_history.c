@@ -318,6 +318,7 @@ int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
 	tally_assert(c->revision);
 	change->id = (struct history_id){c->revision, c->retained.changes++};
 	change->command = (uint8_t)c->command;
+	change->first_batch = c->first_batch;
 	change->time_ns = change_time(c);
 	if (c->command != CMD_EXPIRE)
 		change->author = (struct history_author){
@@ -441,7 +442,7 @@ int fsm_history_drop_oldest(struct fsm_ctx *c, uint64_t bytes, int64_t *work)
 }
 
 /* A revert or restore has promised that it can be undone (undo.h). */
-static bool may_shed(const struct history_change *change)
+bool fsm_history_may_shed(const struct history_change *change)
 {
 	return change->chunks.len && change->command != CMD_REVERT &&
 	       change->command != CMD_RESTORE &&
@@ -467,7 +468,7 @@ static int shed_blobs(struct fsm_ctx *c, uint64_t bytes, int64_t *work)
 		a->shed_from.number++;
 		h->is_account_dirty = true;
 		*work -= seen % SHED_SKIPS_PER_WORK == 0;
-		if (!may_shed(&change))
+		if (!fsm_history_may_shed(&change))
 			continue;
 		a->shed_ns = change.time_ns;
 		h->state.shed_ns = MAX(h->state.shed_ns, change.time_ns);

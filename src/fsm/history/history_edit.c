@@ -19,7 +19,7 @@ enum {
 	PAUSE_MS = 1000,   /* saves of an edit, and most changes of a save */
 	APPEND_MS = 500,   /* appends, as opposed to the lines of a log */
 	WRITE_MS = 5000,   /* the pieces of a slow program's output */
-	BATCH_MS = 30000,  /* the batches of a recursive delete */
+	BATCH_MS = 30000,  /* the batches of a recursive delete or revert */
 	FILL_MS = 3600000, /* see is_fill */
 };
 
@@ -541,7 +541,7 @@ static int is_batch(
 	uint64_t bytes = 0;
 	int err;
 
-	*out = false;
+	*out = c->first_batch;
 	if (c->command != CMD_TREE_COMMIT || c->kind != HISTORY_DELETE)
 		return 0;
 	err = history_change_get(r->txn, r->scope.tenant, id, &other);
@@ -654,7 +654,9 @@ static int check_delete(
 static bool is_unrelated(const struct history_edit *e, const struct burst *b,
     const struct step *s, const struct history_change *c)
 {
-	/* The author may do other work during a long recursive delete. */
+	/* The author may do other work between the batches. */
+	if (b->previous.first_batch)
+		return c->first_batch != b->previous.first_batch;
 	if (b->awaits_batch)
 		return !is_like_batch(&b->previous, c);
 	/* It completes a save that began before this edit. */
@@ -664,6 +666,8 @@ static bool is_unrelated(const struct history_edit *e, const struct burst *b,
 static bool begins_new_edit(const struct history_edit *e, const struct burst *b,
     const struct history_change *c)
 {
+	if (b->previous.first_batch)
+		return false;
 	/* Only its next batch continues a recursive delete. */
 	if (b->awaits_batch)
 		return !is_next_batch(e, &b->previous, c);
@@ -829,7 +833,8 @@ static bool is_fresh_start(const struct edit_reader *r,
     const struct history_change *c)
 {
 	const int64_t longest_pause_ms =
-	    c->command == CMD_TREE_COMMIT ? BATCH_MS : WRITE_MS;
+	    c->command == CMD_TREE_COMMIT || c->first_batch ? BATCH_MS
+							    : WRITE_MS;
 
 	if (is_piece(c))
 		return false;
@@ -981,6 +986,43 @@ int edit_find_range(struct store_txn *t, uint32_t tenant, uint64_t first,
 			return 0;
 	}
 	return err ? err : TALLY_ENOTFOUND;
+}
+
+static int add_batches(struct store_txn *t, uint32_t tenant, uint64_t first,
+    uint64_t last, struct history_edit *e)
+{
+	struct history_change c;
+	int err;
+
+	for (err = history_change_seek(t, tenant, first_of(first), &c);
+	     !err && c.id.revision <= last;
+	     err = history_change_seek(
+		 t, tenant, first_of(c.id.revision + 1), &c)) {
+		if (c.first_batch != first)
+			continue;
+		tally_buf_put(&e->revisions, &c.id.revision, sizeof(uint64_t));
+		e->last = MAX(e->last, c.id.revision);
+	}
+	return err && err != TALLY_ENOTFOUND ? err : e->revisions.err;
+}
+
+int edit_find_batches(struct store_txn *t, uint32_t tenant, uint64_t first,
+    uint64_t last, struct edit_reader *out)
+{
+	struct history_edit *e = &out->edit;
+	uint32_t each = 0;
+	int err;
+
+	edit_reader_init(
+	    out, t, &(struct edit_scope){.tenant = tenant}, first - 1, last);
+	e->start = e->first = first;
+	err = tenant ? add_batches(t, tenant, first, last, e) : 0;
+	while (!err && !tenant &&
+	       !(err = history_tenant_next(t, HISTORY_TAG_ACCOUNT, &each)))
+		err = add_batches(t, each, first, last, e);
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	return e->last == last ? 0 : TALLY_ENOTFOUND;
 }
 
 int edit_find_save(struct store_txn *t, uint32_t tenant, uint64_t revision,

@@ -12,8 +12,8 @@
  * An *edit* is a series of saves by one author, without a pause. It ends before
  * a save that replaces a version that the edit has produced, so that each such
  * version can be returned to. A revert, restore or apply is an edit of its own,
- * and so are all batches of one large recursive delete. The swap files of
- * editors, which outlive any number of saves, belong to no edit.
+ * and so are all batches of one large recursive delete or revert. The swap
+ * files of editors, which outlive any number of saves, belong to no edit.
  *
  * Invariants:
  *
@@ -90,6 +90,11 @@ int edit_find_range(struct store_txn *t, uint32_t tenant, uint64_t first,
 /* Find the piecewise save that includes a revision. */
 int edit_find_save(struct store_txn *t, uint32_t tenant, uint64_t revision,
     struct edit_reader *out) TALLY_MUST_CHECK;
+
+/* Like edit_find_range, for the batches of one revert, however far apart. With
+ * the tenant 0 it searches all, and then yields the revisions in no order. */
+int edit_find_batches(struct store_txn *t, uint32_t tenant, uint64_t first,
+    uint64_t last, struct edit_reader *out) TALLY_MUST_CHECK;
 
 /* The range of an edit as "FIRST-LAST", or its only revision. */
 struct edit_name {

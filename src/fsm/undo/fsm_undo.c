@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Applies the plan of a revert or restore under one revision; see undo.h. */
+/* Applies the plan of a revert or restore, or of a batch, under one revision;
+ * see undo.h. */
 #include <config.h>
 
 #include "fsm/undo/undo_priv.h"
@@ -198,6 +199,49 @@ static int apply(
 	return err && !fsm_is_local(err) ? TALLY_EINTERNAL : err;
 }
 
+/* Add the summary of a batch to the totals of the earlier ones. */
+static void add_batch(struct undo_summary *totals, const struct undo_summary *s,
+    uint64_t revision)
+{
+	uint64_t *n = totals->n;
+
+	if (s->n[UNDO_F_CONFLICTS] && !n[UNDO_F_CONFLICT]) {
+		n[UNDO_F_CONFLICT] = s->n[UNDO_F_CONFLICT];
+		n[UNDO_F_SPACE] = s->n[UNDO_F_SPACE];
+		totals->path_len = s->path_len;
+		memcpy(totals->path, s->path, s->path_len);
+	}
+	for (int i = UNDO_F_ADDED; i <= UNDO_F_REMOVED; i++)
+		n[i] += s->n[i];
+	n[UNDO_F_CONFLICTS] += s->n[UNDO_F_CONFLICTS];
+	n[UNDO_F_OTHER_TENANTS] += s->n[UNDO_F_OTHER_TENANTS];
+	if (!undo_changes(s))
+		return;
+	if (!n[UNDO_F_FIRST_BATCH]) {
+		n[UNDO_F_FIRST_BATCH] = revision;
+		n[UNDO_F_IS_RECORDED] = true;
+	}
+	n[UNDO_F_IS_RECORDED] &= s->n[UNDO_F_IS_RECORDED];
+	n[UNDO_F_LAST_BATCH] = revision;
+}
+
+/* Put the summary in r. That of a batch, unless refused, has the totals. */
+static int put_summary(
+    struct fsm_ctx *c, struct undo_plan *p, struct cmd_result *r)
+{
+	struct undo_summary totals = p->summary;
+
+	if (undo_is_batch(p) && !undo_is_refused(p)) {
+		if (undo_summary_decode(p->op.undo.batch.totals, &totals))
+			return TALLY_EINVAL;
+		add_batch(
+		    &totals, &p->summary, store_state(c->txn)->revision + 1);
+		c->first_batch = totals.n[UNDO_F_FIRST_BATCH];
+	}
+	undo_summary_encode(&totals, &r->data);
+	return r->data.err ? TALLY_ENOMEM : 0;
+}
+
 /* This also serves the commits of fsm_tree.c. The data in r is the summary,
  * even with the refusal TALLY_ECOMPARE. */
 int fsm_op_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -215,15 +259,17 @@ int fsm_op_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (!err && !undo_is_refused(&p))
 		err = targets_copy(c, &p, &targets);
 	if (!err)
-		undo_summary_encode(&p.summary, &r->data);
-	if (!err && r->data.err)
-		err = TALLY_ENOMEM;
+		err = put_summary(c, &p, r);
 	if (!err && undo_is_refused(&p))
 		err = TALLY_ECOMPARE;
 	c->retained.is_planned = p.summary.n[UNDO_F_IS_RECORDED];
 	if (!err && undo_changes(&p.summary))
 		err = apply(c, &p, tally_reader(targets.p, targets.len));
 	c->tenant = tenant;
+	/* A batch that repeats another must not revive a finished revert. */
+	if (!err && op->type == CMD_REVERT &&
+	    (undo_changes(&p.summary) || !op->undo.batch.has_more))
+		err = undo_unfinished_put(c, op, tally_buf_bytes(&r->data));
 	tally_buf_fini(&targets);
 	undo_plan_fini(&p);
 	return err;

@@ -25,6 +25,12 @@
  * 7. No content changes at a path outside the plan. A path is separated from
  *    the other names of its file if that is necessary (undo_link.c).
  *
+ * A large revert would stop other clients, so its preview divides the plan into
+ * *batches* (undo_batch.c). Each is a command that lists paths with their
+ * targets, and is planned and applied like any other. It leaves alone what has
+ * changed since the preview's revision, the *base*. Until the last batch, a
+ * record holds the selection and the base, so that the revert can be resumed.
+ *
  * The functions run on the thread that owns the transaction.
  */
 #ifndef TALLY_FSM_UNDO_H
@@ -98,6 +104,8 @@ enum undo_figure {
 	UNDO_F_BY_DISK,       /* 1 if free disk space sets that limit */
 	UNDO_F_CONFLICT,      /* the first one, an enum undo_conflict ... */
 	UNDO_F_SPACE,         /* ... and its namespace */
+	UNDO_F_FIRST_BATCH,   /* revisions; 0 until a batch has made a change */
+	UNDO_F_LAST_BATCH,
 	UNDO_FIGURES
 };
 
@@ -135,11 +143,33 @@ struct undo_item {
 	uint32_t copy;   /* 1 + its offset in undo_plan.copies, or 0 */
 };
 
+/* What only a preview considers. */
+struct undo_opts {
+	/* A revert of more entries is divided into batches of about that many.
+	 * With 0, the plan is atomic. */
+	uint32_t atomic_entries, batch_entries;
+	/* Of a deletion: the history_bytes of its earlier batches. */
+	uint64_t pending_bytes;
+};
+
+struct undo_batch {
+	size_t end; /* of its items in undo_plan.batch_items */
+	size_t entries;
+	uint64_t writes; /* as in struct cmd_effect */
+	bool grows;
+	bool has_blobs; /* among its targets */
+};
+
 struct undo_plan {
 	struct undo_summary summary;
 	struct undo_item *items; /* by key; none if selection was refused */
 	size_t count;
-	struct cmd_effect effect;
+	struct cmd_effect effect; /* with batches, grows is the peak */
+	uint64_t history_bytes;   /* at most this much is added to it */
+	uint64_t history_records; /* the part of that which is not chunks */
+	/* Unless the plan is one atomic command: struct undo_batch[], and the
+	 * values for cmd_batch.items. */
+	struct tally_buf batches, batch_items;
 	/* Each as be32 tenant and a struct history_gap: the gaps that overlap
 	 * the selection, and that the caller may see. */
 	struct tally_buf gaps;
@@ -147,6 +177,9 @@ struct undo_plan {
 	/* The rest is private. */
 	struct store_txn *txn;
 	struct cmd op;
+	/* As requested. After a base, op has UNDO_SKIP instead. */
+	enum undo_policy policy;
+	struct undo_opts opts;
 	int64_t now_ms;
 	uint64_t disk_bytes;
 	struct query_scope scope; /* the tenant is 0 for all */
@@ -160,7 +193,10 @@ struct undo_plan {
 	 * check needs them, and the history takes several searches for one. */
 	struct tally_buf copies;
 	struct history_view views[2];
-	size_t later_changes; /* examined to find who has removed entries */
+	size_t examined;          /* changes, by the selection */
+	uint64_t first_selected;  /* revision */
+	struct tally_buf changes; /* struct undo_pair[] of selected revisions */
+	size_t later_changes;     /* examined to find who has removed entries */
 };
 
 /* Plan op, which is a CMD_REVERT or a CMD_RESTORE, or else a CMD_RESTORE_COMMIT
@@ -170,7 +206,19 @@ struct undo_plan {
  * error. The caller calls undo_plan_fini in any case. */
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint64_t disk_bytes, struct undo_plan *out) TALLY_MUST_CHECK;
+/* The same, for a plan that is not applied. */
+int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint64_t disk_bytes, struct undo_opts opts,
+    struct undo_plan *out) TALLY_MUST_CHECK;
 void undo_plan_fini(struct undo_plan *p);
+
+/* Get the last batch of the unfinished revert that the caller of op has begun
+ * at its path, with the totals after that batch, and without items. out points
+ * into record, which the caller initializes and frees. Fails with
+ * TALLY_ENOTFOUND. */
+int undo_unfinished_get(struct store_txn *t, const struct cmd *op,
+    int64_t now_ns, struct cmd_result *record,
+    struct cmd *out) TALLY_MUST_CHECK;
 
 /* Make op, a CMD_TREE_COMMIT that carries all its items, ready for
  * undo_plan_make, as the commit does. op then points into targets. Returns 0,
@@ -184,6 +232,11 @@ int undo_tree_preview(struct store_txn *t, struct cmd *op, int64_t now_ms,
  * that have expired by now_ms do not count. Returns 0 or a store error. */
 int undo_scope_digest(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint8_t out[STAGE_DIGEST_LEN]) TALLY_MUST_CHECK;
+
+static inline size_t undo_batches(const struct undo_plan *p)
+{
+	return p->batches.len / sizeof(struct undo_batch);
+}
 
 static inline bool undo_applies(const struct undo_item *i)
 {

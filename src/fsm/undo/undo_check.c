@@ -1,22 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Checks of a plan against rights, locks, quotas and the history's capacity;
- * see undo.h. */
+/* Checks of a plan against rights and locks; see undo.h. */
 #include <config.h>
 
 #include "fsm/undo/undo_priv.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
 #include "fsm/history/history_index.h"
-#include "store/chunk_index.h"
 #include "wire/api/history_author.h"
 
-/* Bytes of a change in the history besides its strings, rounded up. */
-enum { CHANGE_BYTES = 256 };
 /* How long a file may have its name and still count as temporary. */
 enum { TEMPORARY_MAX_S = 60 };
 
@@ -273,6 +268,9 @@ static int is_moved_back(
 	*out = false;
 	if (!from || !(from->flags & UNDO_MOVED) || !from->action)
 		return 0;
+	/* It would be copied instead. */
+	if (from->conflict && p->op.undo.policy == UNDO_SKIP)
+		return 0;
 	err = undo_current(p, from->key, &cur);
 	if (!err)
 		err = undo_target(p, i, &wanted);
@@ -478,6 +476,7 @@ static int check_modes(struct undo_plan *p, const struct undo_item *i,
 {
 	const struct query_scope s = scope_of(i->key);
 	const struct tally_bytes path = entry_key_path(i->key);
+	struct cmd_caller caller = p->op.caller;
 	struct tally_attr a;
 	int err = TALLY_EACCES;
 
@@ -496,7 +495,10 @@ static int check_modes(struct undo_plan *p, const struct undo_item *i,
 		if (err != TALLY_ENOTFOUND)
 			return err ? err : TALLY_EPERM;
 	}
-	err = query_access_name(p->txn, &s, &p->op.caller, path);
+	/* An earlier batch may have made the caller's directory read-only. */
+	if (undo_base(p))
+		caller.flags |= CMD_CALLER_HAS_OPEN;
+	err = query_access_name(p->txn, &s, &caller, path);
 	if (!err && wanted)
 		err = check_moved_dirs(p, i);
 	return err || !wanted ? err : check_owner(p, i, wanted);
@@ -612,295 +614,4 @@ int undo_check_item(struct undo_plan *p, struct undo_item *i)
 		return err;
 	i->conflict = UNDO_LOCKED;
 	return 0;
-}
-
-/* --- totals */
-
-/* A reference to a chunk that the plan adds or removes. */
-struct reference {
-	uint8_t hash[BLOB_HASH_LEN];
-	uint32_t tenant;
-	int32_t sign;
-};
-
-/* What one tenant adds to the history. */
-struct demand {
-	uint32_t tenant;
-	uint64_t bytes;
-};
-
-struct totals {
-	struct tally_buf references;
-	struct tally_buf demands;
-	uint64_t history_records; /* bytes */
-	int64_t grows;
-	int64_t charge, entries; /* against the quota */
-	uint64_t newest;         /* revision among the overwritten entries */
-};
-
-static void add_demand(struct totals *t, uint32_t tenant, uint64_t bytes)
-{
-	struct demand *last =
-	    t->demands.len
-		? (struct demand *)(void *)(t->demands.p + t->demands.len) - 1
-		: NULL;
-
-	if (last && last->tenant == tenant)
-		last->bytes += bytes;
-	else
-		tally_buf_put(&t->demands, &(struct demand){tenant, bytes},
-		    sizeof(*last));
-}
-
-/* Account for an entry that appears (sign 1) or disappears (sign -1). */
-static int count_entry(struct undo_plan *p, struct totals *t,
-    const struct undo_item *i, const struct entry *e, int sign)
-{
-	const uint64_t len = entry_len(e);
-	struct reference r = {.tenant = undo_tenant(i), .sign = sign};
-	struct blob_list list = {0};
-	int err = e->is_blob ? blob_list_decode(e->value, &list) : 0;
-
-	t->grows += sign * (int64_t)(i->key.len + len);
-	t->charge +=
-	    sign * (int64_t)entry_charge(entry_key_path(i->key).len, e);
-	t->entries += sign;
-	p->effect.writes += (uint64_t)list.n * EFFECT_PUT_BYTES;
-	if (sign > 0)
-		p->effect.writes += effect_of_put(i->key.len, len);
-	else if (!undo_is_in_place(i)) /* with its change record */
-		p->effect.writes += 2 * effect_of_del(i->key.len);
-	for (size_t n = 0; !err && n < list.n; n++) {
-		memcpy(r.hash, list.hashes + n * BLOB_HASH_LEN, BLOB_HASH_LEN);
-		tally_buf_put(&t->references, &r, sizeof(r));
-	}
-	return err ? err : t->references.err;
-}
-
-/* Account for updating the link count in records that are like e. */
-static void count_recount(struct undo_plan *p, struct totals *t,
-    const struct undo_item *i, const struct entry *e, uint64_t names)
-{
-	const struct cmd_caller *caller = &p->op.caller;
-	const uint64_t bytes =
-	    names * (CHANGE_BYTES + 2 * i->key.len + entry_len(e) +
-			caller->name.len + caller->node.len);
-
-	p->effect.writes += names * effect_of_put(i->key.len, entry_len(e));
-	t->history_records += bytes;
-	add_demand(t, undo_tenant(i), bytes);
-}
-
-static int on_count_inode(
-    struct undo_plan *p, const struct undo_item *i, uint64_t ino, void *totals)
-{
-	struct tally_bytes names, key;
-	struct fsm_entry cur;
-	int err = query_names(p->txn, ino, &names);
-
-	if (!err && entry_names_take(&names, &key) &&
-	    !(err = undo_current(p, key, &cur)))
-		count_recount(p, totals, i, &cur.e, cur.e.links + 1U);
-	return err;
-}
-
-static unsigned changes_of(const struct undo_item *i)
-{
-	if (undo_is_in_place(i))
-		return 1;
-	/* Adding or removing a name also changes its directory. */
-	return i->kind_now && i->kind_wanted ? 4 : 2;
-}
-
-static int count_item(
-    struct undo_plan *p, struct totals *t, const struct undo_item *i)
-{
-	const struct cmd_caller *caller = &p->op.caller;
-	const unsigned changes = changes_of(i);
-	uint64_t bytes = changes * (CHANGE_BYTES + 2 * i->key.len +
-				       caller->name.len + caller->node.len);
-	struct fsm_entry cur;
-	struct entry wanted;
-	int err = undo_current(p, i->key, &cur);
-
-	if (!err && cur.exists) {
-		bytes += cur.raw.len * (cur.e.is_blob ? 3 : 1);
-		t->newest = MAX(t->newest, MAX(cur.e.revision, 1));
-		err = count_entry(p, t, i, &cur.e, -1);
-	}
-	if (!err && i->kind_wanted && !(err = undo_target(p, i, &wanted))) {
-		count_recount(p, t, i, &wanted, !!(i->flags & UNDO_LINKED));
-		err = count_entry(p, t, i, &wanted, 1);
-	}
-	t->history_records += bytes;
-	add_demand(t, undo_tenant(i), bytes);
-	return err;
-}
-
-static int on_compare_references(const void *a, const void *b)
-{
-	const struct reference *x = a, *y = b;
-
-	if (x->tenant != y->tenant)
-		return x->tenant < y->tenant ? -1 : 1;
-	return memcmp(x->hash, y->hash, BLOB_HASH_LEN);
-}
-
-/* Add the chunks that only the history will retain. */
-static int count_chunks(struct undo_plan *p, struct totals *t)
-{
-	struct reference *all = (void *)t->references.p;
-	const size_t count = t->references.len / sizeof(*all);
-	int64_t change = 0;
-	int err = 0;
-
-	if (count)
-		qsort(all, count, sizeof(*all), on_compare_references);
-	for (size_t i = 0; !err && i < count; i++) {
-		struct chunk_record live;
-
-		change += all[i].sign;
-		if (i + 1 < count &&
-		    !on_compare_references(all + i, all + i + 1))
-			continue;
-		if (change < 0 &&
-		    !(err = chunk_index_get(
-			  p->txn, all[i].tenant, all[i].hash, &live)) &&
-		    live.refs + change <= 0)
-			add_demand(t, all[i].tenant,
-			    MAX(live.len, FSM_LOOSE_CHUNK_MIN));
-		change = 0;
-	}
-	return err ? err : t->demands.err;
-}
-
-static int on_compare_demands(const void *a, const void *b)
-{
-	const struct demand *x = a, *y = b;
-
-	return (x->tenant > y->tenant) - (x->tenant < y->tenant);
-}
-
-/* Return the largest demand of one tenant, and the total. */
-static struct demand largest_demand(struct totals *t, uint64_t *out_total)
-{
-	struct demand *all = (void *)t->demands.p;
-	const size_t count = t->demands.len / sizeof(*all);
-	struct demand most = {0};
-
-	*out_total = 0;
-	qsort(all, count, sizeof(*all), on_compare_demands);
-	for (size_t i = 0; i < count; i++) {
-		*out_total += all[i].bytes;
-		if (i && all[i - 1].tenant == all[i].tenant)
-			all[i].bytes += all[i - 1].bytes;
-		if (all[i].bytes > most.bytes)
-			most = all[i];
-	}
-	return most;
-}
-
-/* Add what the other tenants retain when trimming has cut all to the size of
- * the largest demand. If that fits, trimming stops before it reaches the plan's
- * revision. */
-static int add_other_shares(
-    struct undo_plan *p, struct demand most, uint64_t *sum)
-{
-	const uint8_t tag = HISTORY_TAG_ACCOUNT;
-	struct tally_bytes key, raw;
-	struct history_account a;
-	struct store_iter *it;
-	int err = store_iter_start(
-	    p->txn, STORE_HISTORY, tally_bytes(&tag, 1), &it, &key, &raw);
-
-	for (; !err && !(err = history_account_decode(raw, &a));
-	     err = store_iter_next(it, &key, &raw))
-		if (get_be32(key.p + 1) != most.tenant)
-			*sum += MIN(a.record_bytes + a.chunk_bytes, most.bytes);
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-static int check_history(struct undo_plan *p, struct totals *t)
-{
-	uint64_t *n = p->summary.n, needed, limit;
-	const struct demand most = largest_demand(t, &needed);
-	struct history_window w;
-	int err = history_window(p->txn, 0, &w);
-
-	if (err)
-		return err;
-	limit = history_max_bytes(&w.state);
-	/* Trimming goes somewhat below the limit, and others keep writing. */
-	n[UNDO_F_LIMIT] = limit - limit / 8;
-	if (w.state.bytes + needed > n[UNDO_F_LIMIT])
-		err = add_other_shares(p, most, &needed);
-	n[UNDO_F_NEEDED] = needed;
-	limit = MIN(p->disk_bytes, EFFECT_COMMAND_MAX);
-	if (needed <= n[UNDO_F_LIMIT] && t->history_records > limit) {
-		n[UNDO_F_NEEDED] = t->history_records;
-		n[UNDO_F_LIMIT] = limit;
-		n[UNDO_F_BY_DISK] = limit < EFFECT_COMMAND_MAX;
-	}
-	if (err)
-		return err;
-	if (n[UNDO_F_NEEDED] <= n[UNDO_F_LIMIT])
-		n[UNDO_F_IS_RECORDED] = !p->needs_backup;
-	else if (t->newest > p->op.undo.saved_revision)
-		return undo_refuse(p, p->op.undo.saved_revision
-					  ? UNDO_NEWER_THAN_BACKUP
-					  : UNDO_UNRECOVERABLE);
-	return 0;
-}
-
-/* A restore is the operator's decision, and is not subject to quotas. */
-static int check_quota(struct undo_plan *p, const struct totals *t)
-{
-	const int64_t growth[] = {
-	    [QUOTA_BYTES] = t->charge, [QUOTA_ENTRIES] = t->entries};
-	struct fsm_usage usage;
-	int err;
-
-	if ((p->op.type != CMD_REVERT && p->op.type != CMD_TREE_COMMIT) ||
-	    !p->op.tenant.len)
-		return 0;
-	err = fsm_usage_get(p->txn, p->scope.tenant, &usage);
-	for (size_t q = 0; !err && q < sizeof(growth) / sizeof(*growth); q++) {
-		const uint64_t used = usage.used[q] + (uint64_t)growth[q];
-
-		if (growth[q] <= 0 || !p->scope.max[q] ||
-		    used <= p->scope.max[q])
-			continue;
-		p->summary.n[UNDO_F_NEEDED] = used;
-		p->summary.n[UNDO_F_LIMIT] = p->scope.max[q];
-		return undo_refuse(p, UNDO_OVER_QUOTA);
-	}
-	return err;
-}
-
-int undo_check_totals(struct undo_plan *p)
-{
-	struct totals t = {0};
-	int err = 0;
-
-	if (!undo_changes(&p->summary))
-		return 0;
-	tally_buf_init(&t.references, SIZE_MAX);
-	tally_buf_init(&t.demands, SIZE_MAX);
-	for (size_t i = 0;
-	     !err && i < p->count && p->effect.writes <= EFFECT_COMMAND_MAX;
-	     i++)
-		if (undo_applies(&p->items[i]))
-			err = count_item(p, &t, &p->items[i]);
-	if (!err)
-		err = undo_link_each(p, on_count_inode, &t);
-	p->effect.grows = (uint64_t)MAX(t.grows, 0);
-	if (!err && p->effect.writes > EFFECT_COMMAND_MAX)
-		err = undo_refuse(p, UNDO_TOO_LARGE);
-	else if (!err && !(err = check_quota(p, &t)) && !undo_is_refused(p) &&
-		 !(err = count_chunks(p, &t)))
-		err = check_history(p, &t);
-	tally_buf_fini(&t.references);
-	tally_buf_fini(&t.demands);
-	return err;
 }

@@ -12,7 +12,7 @@
  *      |  ---+
  *   SETTLED   the actions agree with the tree, hard links, rights and locks
  *      |
- *   CHECKED   the totals fit the quota and the history (undo_check.c)
+ *   CHECKED   the totals fit the quota and the history (undo_totals.c)
  *      |
  *   APPLIED   by fsm_undo.c, which alone writes
  *
@@ -182,8 +182,8 @@ static int check_follows_entries(
 	bool is_empty = true;
 	int err = 0;
 
-	if (p->op.type == CMD_REVERT && p->op.undo.policy == UNDO_SKIP &&
-	    !i->kind_now && !(i->flags & UNDO_MOVED))
+	if (p->op.type == CMD_REVERT && p->policy == UNDO_SKIP &&
+	    !undo_is_batch(p) && !i->kind_now && !(i->flags & UNDO_MOVED))
 		err = was_empty(p, i, &is_empty);
 	*out = !is_empty;
 	return err;
@@ -312,8 +312,7 @@ static void find_overtaken(struct undo_plan *p)
 			continue;
 		if (i->flags & UNDO_HALF)
 			i->conflict = UNDO_UNRETAINED;
-		else if (i->flags & UNDO_OVERTAKEN &&
-			 p->op.undo.policy != UNDO_FORCE)
+		else if (i->flags & UNDO_OVERTAKEN)
 			i->conflict = UNDO_CHANGED_LATER;
 		i->flags |= i->conflict ? UNDO_SKIPPED : 0;
 	}
@@ -374,6 +373,7 @@ static int restore_parent(
 /* Make sure that all ancestors of a new entry are directories. */
 static int place(struct undo_plan *p, struct undo_item *i)
 {
+	bool needs_record = !undo_is_batch(p);
 	struct undo_item *dir;
 	int err = 0;
 
@@ -391,7 +391,9 @@ static int place(struct undo_plan *p, struct undo_item *i)
 	for (dir = parent_of(p, i); !err && dir && !(dir->flags & UNDO_FILLED);
 	     dir = parent_of(p, dir)) {
 		dir->flags |= UNDO_FILLED;
-		if (!dir->kind_now && !dir->action && !dir->conflict)
+		needs_record |= !!(dir->flags & UNDO_KEPT);
+		if (needs_record && !dir->kind_now && !dir->action &&
+		    !dir->conflict)
 			err = restore_parent(p, dir, i);
 	}
 	return err;
@@ -457,7 +459,7 @@ static int keep_directory(struct undo_plan *p, struct undo_item *i)
 		return err;
 	if (is_implicit)
 		i->flags |= UNDO_IMPLIED;
-	else if (p->op.type != CMD_REVERT || p->op.undo.policy == UNDO_FORCE ||
+	else if (p->op.type != CMD_REVERT || p->policy == UNDO_FORCE ||
 		 cur.e.is_automatic)
 		i->flags |= UNDO_STAYS;
 	else if (!i->conflict)
@@ -474,6 +476,8 @@ static int prune(struct undo_plan *p, struct undo_item *i)
 	bool is_needed = true;
 	int err;
 
+	if (i->flags & UNDO_KEPT)
+		return 0;
 	if (p->op.type != CMD_REVERT &&
 	    tally_path_within(entry_key_path(i->key), p->op.key))
 		return 0;
@@ -530,6 +534,15 @@ static void record_removal(struct undo_item *dir, const struct undo_item *child)
 	dir->flags |= UNDO_EMPTIED;
 }
 
+/* Report whether i loses its record, or the last entry that implies it. */
+static bool vanishes(const struct undo_plan *p, const struct undo_item *i)
+{
+	if (final_kind(p, i))
+		return false;
+	return i->kind_now ||
+	       (i->flags & UNDO_EMPTIED && !(i->flags & UNDO_KEPT));
+}
+
 static int run_round(struct undo_plan *p)
 {
 	struct undo_item *const end = p->items + p->count;
@@ -542,8 +555,7 @@ static int run_round(struct undo_plan *p)
 	/* A path sorts before everything below it. */
 	for (struct undo_item *i = end; !err && i-- > p->items;) {
 		err = vacate(p, i);
-		if (parent_of(p, i) && !final_kind(p, i) &&
-		    (i->kind_now || i->flags & UNDO_EMPTIED))
+		if (parent_of(p, i) && vanishes(p, i))
 			record_removal(parent_of(p, i), i);
 	}
 	if (!err)
@@ -586,6 +598,33 @@ static int settle(struct undo_plan *p)
 
 /* --- the plan */
 
+/* Report whether a conflict refuses the plan. What others change after a base
+ * is left alone, as if they had done that after the revert. */
+static bool is_refusal(const struct undo_plan *p, enum undo_conflict conflict)
+{
+	if (p->policy == UNDO_SKIP)
+		return false;
+	return !undo_base(p) ||
+	       (conflict != UNDO_CHANGED_LATER && conflict != UNDO_NOT_EMPTY &&
+		   conflict != UNDO_BLOCKED && conflict != UNDO_DEPENDENT);
+}
+
+static void summarize_conflict(struct undo_plan *p, const struct undo_item *i)
+{
+	const struct tally_bytes path = entry_key_path(i->key);
+	const bool refuses = !undo_is_refused(p) && is_refusal(p, i->conflict);
+	struct undo_summary *s = &p->summary;
+
+	if (refuses)
+		(void)undo_refuse(p, UNDO_HAS_CONFLICTS);
+	if (s->n[UNDO_F_CONFLICTS]++ && !refuses)
+		return;
+	s->n[UNDO_F_CONFLICT] = i->conflict;
+	s->n[UNDO_F_SPACE] = i->key.p[0];
+	s->path_len = (uint16_t)path.len;
+	memcpy(s->path, i->key.p + ENTRY_KEY_HEAD_LEN, path.len);
+}
+
 static int summarize(struct undo_plan *p)
 {
 	struct undo_summary *s = &p->summary;
@@ -595,8 +634,6 @@ static int summarize(struct undo_plan *p)
 
 	s->n[UNDO_F_CONFLICTS] = 0;
 	for (struct undo_item *i = p->items; i < p->items + p->count; i++) {
-		const struct tally_bytes path = entry_key_path(i->key);
-
 		if (i->flags & UNDO_STAYS)
 			i->action = UNDO_KEEP;
 		if (i->flags & UNDO_IMPLIED)
@@ -607,15 +644,9 @@ static int summarize(struct undo_plan *p)
 			s->n[UNDO_F_OTHER_TENANTS] +=
 			    undo_tenant(i) != standard.tenant;
 		}
-		if (!i->conflict || s->n[UNDO_F_CONFLICTS]++)
-			continue;
-		s->n[UNDO_F_CONFLICT] = i->conflict;
-		s->n[UNDO_F_SPACE] = i->key.p[0];
-		s->path_len = (uint16_t)path.len;
-		memcpy(s->path, i->key.p + ENTRY_KEY_HEAD_LEN, path.len);
+		if (i->conflict)
+			summarize_conflict(p, i);
 	}
-	if (!err && s->n[UNDO_F_CONFLICTS] && p->op.undo.policy != UNDO_SKIP)
-		return undo_refuse(p, UNDO_HAS_CONFLICTS);
 	return err;
 }
 
@@ -648,6 +679,8 @@ static int plan(struct undo_plan *p)
 		return err;
 	for (size_t i = 0; !err && i < p->count; i++)
 		err = compare(p, &p->items[i]);
+	for (size_t i = 0; !err && p->policy == UNDO_FORCE && i < p->count; i++)
+		err = undo_force(p, &p->items[i]);
 	if (err)
 		return err;
 	find_overtaken(p);
@@ -657,13 +690,19 @@ static int plan(struct undo_plan *p)
 	return err || undo_is_refused(p) ? err : undo_check_totals(p);
 }
 
-int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
-    uint64_t disk_bytes, struct undo_plan *out)
+int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint64_t disk_bytes, struct undo_opts opts, struct undo_plan *out)
 {
 	int err = 0;
 
-	*out = (struct undo_plan){
-	    .txn = t, .op = *op, .now_ms = now_ms, .disk_bytes = disk_bytes};
+	*out = (struct undo_plan){.txn = t,
+	    .op = *op,
+	    .opts = opts,
+	    .now_ms = now_ms,
+	    .disk_bytes = disk_bytes};
+	tally_buf_init(&out->batches, SIZE_MAX);
+	tally_buf_init(&out->batch_items, SIZE_MAX);
+	tally_buf_init(&out->changes, SIZE_MAX);
 	tally_buf_init(&out->gaps, SIZE_MAX);
 	tally_buf_init(&out->links, SIZE_MAX);
 	tally_buf_init(&out->parents, SIZE_MAX);
@@ -672,8 +711,11 @@ int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 	tally_buf_init(&out->copies, COPIES_BYTES_MAX);
 	tally_buf_init(&out->views[0].value, TALLY_VALUE_HARD_MAX);
 	tally_buf_init(&out->views[1].value, TALLY_VALUE_HARD_MAX);
-	if (!is_valid(op))
+	if (!is_valid(op) || undo_base(out) > store_state(t)->revision)
 		return undo_refuse(out, UNDO_INVALID);
+	out->policy = (enum undo_policy)op->undo.policy;
+	if (undo_base(out))
+		out->op.undo.policy = UNDO_SKIP;
 	if (op->tenant.len)
 		err = query_scope(t, TALLY_SPACE_KEYS, op->tenant, &out->scope);
 	if (err)
@@ -685,9 +727,19 @@ int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 	return err;
 }
 
+int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint64_t disk_bytes, struct undo_plan *out)
+{
+	return undo_plan_preview(
+	    t, op, now_ms, disk_bytes, (struct undo_opts){0}, out);
+}
+
 void undo_plan_fini(struct undo_plan *p)
 {
 	free(p->items);
+	tally_buf_fini(&p->batches);
+	tally_buf_fini(&p->batch_items);
+	tally_buf_fini(&p->changes);
 	tally_buf_fini(&p->gaps);
 	tally_buf_fini(&p->keys);
 	tally_buf_fini(&p->links);

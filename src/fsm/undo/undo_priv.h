@@ -35,6 +35,10 @@ enum undo_flags {
 	 * undo_may_reown denies. It gets a new inode, or the user could write
 	 * to it through a descriptor that is still open. */
 	UNDO_REOWNED = 1 << 14,
+	/* Set by the selection of a batch: the lowest ancestor that the whole
+	 * plan leaves with a record, or removes explicitly. It does not go with
+	 * its last entry, and those below it get no record. */
+	UNDO_KEPT = 1 << 15,
 };
 
 /* Return true if the entry of i, if any, retains its inode. */
@@ -49,6 +53,21 @@ static inline bool undo_is_staged(const struct undo_plan *p)
 {
 	return p->op.type == CMD_RESTORE_COMMIT ||
 	       p->op.type == CMD_TREE_COMMIT;
+}
+
+static inline bool undo_is_batch(const struct undo_plan *p)
+{
+	return p->op.type == CMD_REVERT && p->op.undo.batch.totals.len;
+}
+
+/* Return the revision after which changes are left alone, or 0 unless the plan
+ * continues a revert in batches. */
+static inline uint64_t undo_base(const struct undo_plan *p)
+{
+	if (p->op.type != CMD_REVERT)
+		return 0;
+	return undo_is_batch(p) ? p->op.undo.batch.planned
+				: p->op.undo.batch.base;
 }
 
 static inline int undo_refuse(struct undo_plan *p, enum undo_problem problem)
@@ -72,6 +91,8 @@ static inline struct undo_item *undo_at(
 
 /* Fill in the items with their keys, targets, parents and groups. */
 int undo_select(struct undo_plan *p);
+/* Clear UNDO_OVERTAKEN, unless the entry has changed since the base. */
+int undo_force(struct undo_plan *p, struct undo_item *i);
 /* Return the item with this key, or NULL. */
 struct undo_item *undo_find(const struct undo_plan *p, struct tally_bytes key);
 /* Return the item that represents all those that were renamed with i. */
@@ -113,6 +134,29 @@ typedef int undo_inode_fn(
     struct undo_plan *p, const struct undo_item *i, uint64_t ino, void *arg);
 int undo_link_each(struct undo_plan *p, undo_inode_fn *fn, void *arg);
 
+/* --- undo_batch.c */
+
+struct undo_pair {
+	uint64_t number; /* a revision, a time or an inode number */
+	uint32_t item;
+};
+
+void undo_pair_add(struct tally_buf *pairs, uint64_t number, size_t item);
+/* Append the items that the batches list to out, as pairs with their times, in
+ * the order in which they change. A batch may end wherever the time does. */
+int undo_batch_order(struct undo_plan *p, struct tally_buf *out);
+/* Append i to the items of a batch, or take its key, target, flags and group
+ * from them, with the key of its UNDO_KEPT ancestor, which may be empty. The
+ * latter returns false if they are malformed. */
+void undo_batch_put(
+    struct undo_plan *p, struct undo_item *i, struct tally_buf *out);
+bool undo_batch_take(struct tally_reader *in, struct undo_item *out,
+    struct tally_bytes *out_kept);
+/* Record that the revert op has succeeded, and has these totals if further
+ * batches are to follow; see undo_unfinished_get. */
+int undo_unfinished_put(
+    struct fsm_ctx *c, const struct cmd *op, struct tally_bytes totals);
+
 /* --- undo_tree.c; op is a CMD_TREE_COMMIT, except for the last function */
 
 /* Set *out if the tree does not have the digest that op expects. Refuses with
@@ -151,7 +195,11 @@ int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
     const struct history_change *c, bool *out);
 /* Find what prevents the action of i, apart from other items and changes. */
 int undo_check_item(struct undo_plan *p, struct undo_item *i);
-/* Compute the effect, and check it against the quota and the history. */
+
+/* --- undo_totals.c */
+
+/* Compute the effect, and check it against the quota and the history. Divide
+ * the plan if it is large and p->opts allow that. */
 int undo_check_totals(struct undo_plan *p);
 
 #endif

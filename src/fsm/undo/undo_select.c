@@ -13,6 +13,8 @@
 
 /* Beyond this many changes, a restore reads each path's index instead. */
 enum { RESTORE_FIND_MAX = 65536 };
+/* No other client waits for the selection of a revert in batches. */
+enum { PREVIEW_ACCESS_STEPS_MAX = 64 * UNDO_ACCESS_STEPS_MAX };
 
 /* A selected change of a path, or the need for it as an ancestor. */
 struct mark {
@@ -28,7 +30,6 @@ struct selection {
 	struct undo_plan *plan;
 	struct tally_buf marks;
 	struct tally_buf ids;
-	size_t examined;
 	uint32_t tenant;
 	struct history_window window;
 	uint64_t renames_revision; /* the last one whose renames are marked */
@@ -53,7 +54,8 @@ static int mark(struct selection *s, struct tally_bytes key, uint64_t revision,
 	struct tally_buf *keys = &s->plan->keys;
 	const struct mark m = {.key_at = (uint32_t)keys->len,
 	    .key_len = (uint16_t)key.len,
-	    .flags = (uint16_t)(flags | UNDO_SELECTED),
+	    .flags =
+		(uint16_t)(flags == UNDO_KEPT ? flags : flags | UNDO_SELECTED),
 	    .revision = revision};
 
 	if (undo_omits(&s->plan->op.undo, (enum tally_space)key.p[0]))
@@ -65,8 +67,13 @@ static int mark(struct selection *s, struct tally_bytes key, uint64_t revision,
 
 static int count_examined(struct selection *s)
 {
-	return ++s->examined > UNDO_CHANGES_MAX ||
-		       s->plan->views[0].access_steps > UNDO_ACCESS_STEPS_MAX
+	struct undo_plan *p = s->plan;
+	const size_t steps_max = p->opts.batch_entries
+				     ? PREVIEW_ACCESS_STEPS_MAX
+				     : UNDO_ACCESS_STEPS_MAX;
+
+	return ++p->examined > UNDO_CHANGES_MAX ||
+		       p->views[0].access_steps > steps_max
 		   ? TALLY_ETOOBIG
 		   : 0;
 }
@@ -318,6 +325,48 @@ static int revert_tenant(struct selection *s)
 	if (err)
 		return err;
 	return check_complete(s, MAX(lowest, s->window.first + 1), has_foreign);
+}
+
+/* A tenant may have been deleted since the batch was planned. */
+static int check_listed_tenant(struct undo_plan *p, uint32_t id)
+{
+	struct tally_bytes name = p->op.tenant;
+	struct fsm_tenant tenant = {0};
+	int err = name.len ? 0 : query_tenant_name(p->txn, id, &name);
+
+	if (!err)
+		err = tenant_get_active(p->txn, name, &tenant);
+	if (fsm_is_local(err))
+		return err;
+	return id && tenant.id == id ? 0 : undo_refuse(p, UNDO_OUT_OF_RANGE);
+}
+
+/* The paths of a rename get a second mark, whose number joins them. */
+static int select_batch(struct selection *s)
+{
+	struct undo_plan *p = s->plan;
+	const struct cmd_batch *b = &p->op.undo.batch;
+	struct tally_reader in = tally_reader(b->items.p, b->items.len);
+	struct tally_bytes kept;
+	struct undo_item i;
+	int err = 0;
+
+	while (!err && in.left && !undo_is_refused(p)) {
+		if (!undo_batch_take(&in, &i, &kept) || i.target >= b->planned)
+			return undo_refuse(p, UNDO_INVALID);
+		if (!s->tenant || undo_tenant(&i) != s->tenant)
+			err = check_listed_tenant(p, undo_tenant(&i));
+		s->tenant = undo_tenant(&i);
+		if (!err)
+			err = mark(
+			    s, i.key, i.target + 1, i.flags & UNDO_REVIVED);
+		if (!err && i.flags & UNDO_MOVED)
+			err = mark(
+			    s, i.key, b->planned + 1 + i.group, UNDO_MOVED);
+		if (!err && kept.len)
+			err = mark(s, kept, UINT64_MAX, UNDO_KEPT);
+	}
+	return err;
 }
 
 /* --- restores */
@@ -572,22 +621,46 @@ static int differs(struct undo_plan *p, struct tally_bytes key, uint64_t a,
 	return 0;
 }
 
-/* Set UNDO_OVERTAKEN if what follows the mark m, up to the next one of the same
- * path or else up to now, has had a net effect. next may be NULL. */
-static int check_overtaken(struct undo_plan *p, struct undo_item *i,
-    const struct mark *m, const struct mark *next)
+/* Set UNDO_OVERTAKEN if the changes after a revision, up to another, have had a
+ * net effect. */
+static int check_between(
+    struct undo_plan *p, struct undo_item *i, uint64_t after, uint64_t until)
 {
-	const uint64_t until = next && next->flags & UNDO_SELECTED
-				   ? next->revision - 1
-				   : store_state(p->txn)->revision;
 	bool is_overtaken = false;
 	int err = 0;
 
-	if (p->op.type == CMD_REVERT && m->flags & UNDO_SELECTED &&
-	    !(i->flags & UNDO_OVERTAKEN) && until > m->revision)
-		err = differs(p, i->key, m->revision, until, &is_overtaken);
+	if (!(i->flags & UNDO_OVERTAKEN) && until > after)
+		err = differs(p, i->key, after, until, &is_overtaken);
 	i->flags |= is_overtaken ? UNDO_OVERTAKEN : 0;
 	return err;
+}
+
+/* Check what follows the mark m, up to the next one of the same path or else up
+ * to now. next may be NULL. */
+static int check_overtaken(struct undo_plan *p, struct undo_item *i,
+    const struct mark *m, const struct mark *next)
+{
+	const uint64_t now = store_state(p->txn)->revision;
+	const uint64_t base = undo_base(p) ? undo_base(p) : now;
+	const bool is_last = !next || !(next->flags & UNDO_SELECTED);
+	int err = 0;
+
+	if (p->op.type != CMD_REVERT || !(m->flags & UNDO_SELECTED))
+		return 0;
+	if (!undo_is_batch(p)) /* the whole plan has checked that */
+		err = check_between(
+		    p, i, m->revision, is_last ? base : next->revision - 1);
+	return err || !is_last ? err : check_between(p, i, base, now);
+}
+
+int undo_force(struct undo_plan *p, struct undo_item *i)
+{
+	const bool may_be_newer = undo_base(p) && i->flags & UNDO_OVERTAKEN;
+
+	i->flags &= (uint16_t)~UNDO_OVERTAKEN;
+	return may_be_newer ? check_between(p, i, undo_base(p),
+				  store_state(p->txn)->revision)
+			    : 0;
 }
 
 static void item_add(struct undo_plan *p, const struct mark *m)
@@ -627,10 +700,15 @@ static int make_items(struct selection *s)
 			item_add(p, m);
 		m->item = (uint32_t)p->count - 1;
 		p->items[m->item].flags |= m->flags & (uint16_t)~UNDO_REVIVED;
+		p->first_selected = m == all
+					? m->revision
+					: MIN(p->first_selected, m->revision);
+		if (p->opts.batch_entries && m->flags & UNDO_SELECTED)
+			undo_pair_add(&p->changes, m->revision, m->item);
 		err = check_overtaken(
 		    p, &p->items[m->item], m, has_next ? m + 1 : NULL);
 	}
-	return err;
+	return err ? err : p->changes.err;
 }
 
 static void join_renames(struct selection *s)
@@ -677,13 +755,15 @@ static int select_items(struct selection *s)
 
 	if (undo_is_staged(p))
 		err = select_staged(s);
+	else if (undo_is_batch(p))
+		err = select_batch(s);
 	else if (p->op.tenant.len)
 		err = select_tenant(s, p->scope.tenant);
 	else
 		err = select_all_tenants(s);
 	if (err || undo_is_refused(p))
 		return err;
-	if (!s->marks.len && p->op.type == CMD_REVERT)
+	if (!s->marks.len && p->op.type == CMD_REVERT && !undo_is_batch(p))
 		return undo_refuse(p, UNDO_NO_MATCH);
 	if (!s->marks.len)
 		return p->op.type == CMD_RESTORE ? check_scope_exists(p) : 0;

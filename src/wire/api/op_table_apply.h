@@ -17,7 +17,9 @@ OP(apply,
         .max = 64)
     ARG(parts, U64, 0, "the number of requests that have staged records",
         .max = UINT32_MAX)
-    ARG(dry_run, BOOL, 0, "only report whether a commit would be refused"),
+    ARG(dry_run, BOOL, 0, "only report whether a commit would be refused")
+    ARG(history_bytes, U64, 0, "for a dry run, what earlier commits of the same work add to the history",
+        .max = INT64_MAX),
     .routes = {V1 "apply"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_SPACE | OP_RAW_BODY,
     .cli = "apply",
@@ -28,4 +30,5 @@ OP(apply,
         "A dry run takes all records in one request, and needs no chunks.",
     .result = "{added?: integer, changed?: integer, removed?: integer, "
         "expired?: integer, skipped?: integer, revision?, undo?: bytes, "
-        "refusal?: bytes, pause_warning?: string}")
+        "refusal?: bytes, pause_warning?: string, history_bytes?: integer, retained?: boolean}; "
+        "a dry run adds its own history_bytes to the argument, and retained says whether the history can hold that sum")

@@ -75,9 +75,6 @@ OP(backup_verify,
     .result = "{ok, id, revision, parts: integer, entries, bytes, size, "
         "data_hash, sha256: string, warning?: string}")
 
-#define PROGRESS_RESULT \
-    "{step, unit, done, total}; total is 0 if it is unknown, and step is empty if nothing is running"
-
 OP(backup_verify_status,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/verification"}, .methods = OP_GET,

@@ -120,18 +120,30 @@ OP(revert,
     .slow = true, .cli = "revert", .ctl = "ctl/revert",
     .help = "undo the selected changes",
     .details = "Returns each key or blob to its state before the first selected change, under one revision. "
+        "More than 10,000 entries or 32 MiB change in batches, whose number the preview has. "
+        "These leave alone what others change meanwhile, and the same request continues them after an interruption. "
         "A path alone selects the latest edit there, "
         "if it followed ten quiet seconds or replaced the path as a whole. "
         "A range from history selects that edit. Without yes, it only lists the changes. "
         "An entry that was changed again later is a conflict, which refuses the revert. "
         "A word that is a number or a range is a revision; write 4710/ for a path of that name.",
     .result = "{since_revision?, until_revision?, edits?: [string], "
-        "command?: bytes, "
+        "command?: bytes, batches?, first_revision?, resumed_revision?, warning?: string, "
         "recent?: {since_revision, until_revision, command?: bytes}, "
         UNDO_RESULT
         "}; only a preview has changes, refusal and the command that confirms it; "
         "if the latest edit is refused, recent bounds the edits to choose from, "
-        "and its command lacks --since and --yes")
+        "and its command lacks --since and --yes; "
+        "batches take the revisions from first_revision to revision, and resumed_revision is the first of those that are continued")
+
+#define PROGRESS_RESULT \
+    "{step, unit, done, total}; total is 0 if it is unknown, and step is empty if nothing is running"
+
+OP_NO_ARGS(revert_status,
+    .routes = {V1 "revert"}, .methods = OP_GET, .role = OP_READWRITE,
+    .flags = OP_TENANT,
+    .help = "show the progress of the caller's reverts on this node",
+    .result = PROGRESS_RESULT)
 
 /* --- Limits, exclusions and purging */
 

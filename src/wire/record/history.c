@@ -89,6 +89,9 @@ static bool is_partial(enum history_image image)
 	return image == HISTORY_DELTA || image == HISTORY_OMITTED;
 }
 
+/* Set in the image's byte if first_batch follows the time. */
+enum { HAS_FIRST_BATCH = 0x80 };
+
 void history_change_encode(
     const struct history_change *c, struct tally_buf *out)
 {
@@ -96,8 +99,11 @@ void history_change_encode(
 	tally_buf_u8(out, (uint8_t)c->kind);
 	tally_buf_u8(out, (uint8_t)c->space);
 	tally_buf_u8(out, c->command);
-	tally_buf_u8(out, (uint8_t)c->image);
+	tally_buf_u8(
+	    out, (uint8_t)(c->image | (c->first_batch ? HAS_FIRST_BATCH : 0)));
 	tally_buf_le64(out, (uint64_t)c->time_ns);
+	if (c->first_batch)
+		tally_buf_le64(out, c->first_batch);
 	tally_buf_le32(out, c->author.uid);
 	put_short(out, c->author.key_id);
 	put_short(out, c->author.name);
@@ -147,7 +153,8 @@ int history_change_decode(struct tally_bytes key, struct tally_bytes value,
 {
 	struct tally_reader r = tally_reader(value.p, value.len);
 	const uint8_t version = rd_u8(&r), kind = rd_u8(&r), space = rd_u8(&r);
-	const uint8_t command = rd_u8(&r), image = rd_u8(&r);
+	const uint8_t command = rd_u8(&r), form = rd_u8(&r);
+	const unsigned image = form & ~(unsigned)HAS_FIRST_BATCH;
 
 	if (version > HISTORY_VERSION)
 		return TALLY_EVERSION;
@@ -162,6 +169,8 @@ int history_change_decode(struct tally_bytes key, struct tally_bytes value,
 	    .command = command,
 	    .image = (enum history_image)image};
 	out->time_ns = (int64_t)rd_le64(&r);
+	if (form & HAS_FIRST_BATCH && !(out->first_batch = rd_le64(&r)))
+		return TALLY_ECORRUPT;
 	out->author.uid = rd_le32(&r);
 	out->author.key_id = rd_bytes(&r, rd_u8(&r));
 	out->author.name = rd_bytes(&r, rd_u8(&r));

@@ -103,6 +103,8 @@ struct history_change {
 	enum history_kind kind;
 	enum tally_space space;
 	uint8_t command; /* enum cmd_type */
+	/* In a batch of a revert, the revision of its first batch; else 0. */
+	uint64_t first_batch;
 	int64_t time_ns;
 	struct history_author author;
 	struct tally_bytes path;

@@ -11,7 +11,7 @@
 #include "base/bytes.h"
 #include "wire/quota.h"
 
-enum { CMD_PAYLOAD_SIZE = 176 }; /* no payload is larger in memory */
+enum { CMD_PAYLOAD_SIZE = 248 }; /* no payload is larger in memory */
 
 /* --- entries */
 
@@ -219,6 +219,20 @@ struct cmd_tree {
 	struct tally_bytes digest;
 };
 
+/* One batch of a large revert; see fsm/undo/undo.h. */
+struct cmd_batch {
+	/* The revision at which the revert was first planned, or 0 if it is
+	 * atomic. Whatever has changed since then is left alone. */
+	uint64_t base;
+	uint64_t planned; /* the same, or that at which it was resumed */
+	/* The struct undo_summary of the earlier batches, encoded. If this is
+	 * empty, the command is no batch, and selects as usual. */
+	struct tally_bytes totals;
+	struct tally_bytes items; /* see undo_batch_put */
+	bool has_more;
+	struct tally_bytes request; /* the client's idempotency key, if any */
+};
+
 /* The commands that share the planner of fsm/undo/undo.h, which may read all of
  * these members. Without a tenant, a revert or restore covers all tenants. */
 struct cmd_undo {
@@ -243,6 +257,7 @@ struct cmd_undo {
 	struct tally_bytes ranges; /* of UNDO_RANGE_LEN bytes; empty = any */
 	struct tally_bytes author; /* empty = any */
 	uint64_t key_revision;     /* that created the caller's API key, or 0 */
+	struct cmd_batch batch;
 
 	struct cmd_tree tree; /* CMD_TREE_*, CMD_RESTORE_COMMIT */
 	/* Not encoded: the items of all parts, for stage_keyed_take. Set for

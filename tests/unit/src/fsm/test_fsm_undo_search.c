@@ -2,7 +2,8 @@
 /* A search for reverts, restores and applies that pass their checks, and then
  * fail or leave a wrong state. It enumerates short histories, and draws longer
  * ones. Both have few names and contents, so that different entries are often
- * equal. A history is one transaction, which is aborted at its end. */
+ * equal. A history is one transaction, which is aborted at its end. Reverts are
+ * also divided into the smallest batches, which must have the same result. */
 #include <config.h>
 
 #include "lib/fsm.h"
@@ -12,18 +13,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
-#include "fsm/undo/undo.h"
+#include "fsm/undo/undo_priv.h"
 #include "lib/audit.h"
 #include "wire/record/stage.h"
 
 enum {
 	HISTORIES = 60,
 	STEPS = 120,
-	REVISIONS_MAX = 3 * STEPS,
 	RECORDS_MAX = 64,
-	LONG_LEN = 6000, /* of a value whose changes are retained as deltas */
+	REVISIONS_MAX = 3 * STEPS + 8 * RECORDS_MAX,
+	ATTEMPTS_MAX = 12, /* of a revert in batches */
+	LONG_LEN = 6000,   /* of a value whose changes are retained as deltas */
 	TTL_MS = 3600 * 1000,
 	USER = 1000,
 };
@@ -41,7 +44,7 @@ struct state {
 
 static struct tfsm f;
 static struct store_txn *t;
-static struct state states[REVISIONS_MAX], planned;
+static struct state states[REVISIONS_MAX], planned, atomic;
 static struct tally_buf trace, items;
 static struct undo_summary summary;
 
@@ -61,6 +64,7 @@ static void on_open(void)
 	tally_buf_init(&trace, SIZE_MAX);
 	tally_buf_init(&items, SIZE_MAX);
 	tally_buf_init(&planned.bytes, SIZE_MAX);
+	tally_buf_init(&atomic.bytes, SIZE_MAX);
 	for (size_t i = 0; i < REVISIONS_MAX; i++)
 		tally_buf_init(&states[i].bytes, SIZE_MAX);
 }
@@ -72,6 +76,7 @@ static void on_close(void)
 	for (size_t i = 0; i < REVISIONS_MAX; i++)
 		tally_buf_fini(&states[i].bytes);
 	tally_buf_fini(&planned.bytes);
+	tally_buf_fini(&atomic.bytes);
 	tally_buf_fini(&items);
 	tally_buf_fini(&trace);
 	tfsm_close(&f);
@@ -189,6 +194,17 @@ static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 	f.r = *r;
 }
 
+static void trace_batch(struct tally_bytes list)
+{
+	struct tally_reader in = tally_reader(list.p, list.len);
+	struct tally_bytes kept;
+	struct undo_item i;
+
+	while (in.left && undo_batch_take(&in, &i, &kept))
+		tally_buf_printf(&trace, " [%.*s@%" PRIu64 "]",
+		    TEXT(entry_key_path(i.key)), i.target);
+}
+
 static int run(struct cmd op)
 {
 	const uint64_t before = revision();
@@ -212,6 +228,8 @@ static int run(struct cmd op)
 		tally_buf_printf(&trace, " %" PRIu64 "-%" PRIu64,
 		    get_le64(op.undo.ranges.p + at),
 		    get_le64(op.undo.ranges.p + at + 8));
+	if (op.type == CMD_REVERT && op.undo.batch.totals.len)
+		trace_batch(op.undo.batch.items);
 	tally_buf_str(&trace, "\n");
 	err = fsm_apply(f.fsm, t, tfsm_pack(&f, &op, 1), on_result, NULL);
 	MUST(
@@ -363,6 +381,183 @@ static struct cmd change_op(struct verb verb, const char *path, const char *to)
 	return op;
 }
 
+/* --- batches */
+
+/* What may happen after a batch. It returns true to interrupt the revert. */
+typedef bool between_fn(void);
+
+static bool go_on(void)
+{
+	return false;
+}
+
+static bool interrupt(void)
+{
+	return true;
+}
+
+static uint64_t divided_count; /* of plans with several batches */
+
+/* Run the batches of p as the daemon does. Returns true if all have run. */
+static bool run_batches(struct cmd op, const struct undo_plan *p,
+    struct undo_summary totals, between_fn *between)
+{
+	const struct undo_batch *all = (const void *)p->batches.p;
+	struct tally_buf encoded = tally_buf(SIZE_MAX);
+	bool goes_on = true;
+
+	if (!op.undo.batch.base)
+		op.undo.batch.base = revision();
+	op.undo.batch.planned = revision();
+	op.undo.last = MIN(op.undo.last, op.undo.batch.base);
+	divided_count += undo_batches(p) > 1;
+	for (size_t i = 0, at = 0; goes_on && i < undo_batches(p); i++) {
+		tally_buf_reset(&encoded);
+		undo_summary_encode(&totals, &encoded);
+		op.undo.batch.totals = tally_buf_bytes(&encoded);
+		op.undo.batch.items = tally_bytes(
+		    all[i].end ? p->batch_items.p + at : NULL, all[i].end - at);
+		op.undo.batch.has_more = i + 1 < undo_batches(p);
+		at = all[i].end;
+		goes_on = commit(op);
+		totals = summary;
+		if (goes_on && op.undo.batch.has_more && f.r.changed &&
+		    between())
+			goes_on = false;
+	}
+	tally_buf_fini(&encoded);
+	return goes_on;
+}
+
+/* Revert in batches, resuming as often as necessary. Returns false if it is
+ * refused, and the summary then says why. */
+static bool revert_in_batches(struct cmd op, between_fn *between)
+{
+	const struct undo_opts opts = {.atomic_entries = 1, .batch_entries = 1};
+	bool is_done = false;
+
+	for (int attempt = 1; !is_done; attempt++) {
+		struct undo_summary totals = {0};
+		struct cmd_result record;
+		struct cmd saved;
+		struct undo_plan p;
+
+		/* Each attempt may link the names of a file anew. */
+		if (attempt == ATTEMPTS_MAX)
+			between = go_on;
+		cmd_result_init(&record);
+		if (!undo_unfinished_get(t, &op, f.now_ns, &record, &saved)) {
+			op.undo.last = saved.undo.last;
+			op.undo.batch.base = saved.undo.batch.base;
+			RUN_MUST(!undo_summary_decode(
+			    saved.undo.batch.totals, &totals));
+			tally_buf_str(&trace, "resumed\n");
+		}
+		cmd_result_fini(&record);
+		RUN_MUST(!undo_plan_preview(
+		    t, &op, f.now_ns / NS_PER_MS, UINT64_MAX, opts, &p));
+		summary = p.summary;
+		if (!undo_is_refused(&p))
+			is_done = undo_batches(&p)
+				      ? run_batches(op, &p, totals, between)
+				      : commit(op);
+		undo_plan_fini(&p);
+		if (summary.n[UNDO_F_PROBLEM])
+			return false;
+		if (f.r.err) {
+			RUN_MUST(!undo_summary_decode(
+			    tally_buf_bytes(&f.r.data), &summary));
+			return false;
+		}
+	}
+	return true;
+}
+
+static bool has_entries(const struct state *s, struct tally_bytes dir)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (s->records[i].key.len > dir.len &&
+		    tally_bytes_starts(s->records[i].key, dir) &&
+		    s->records[i].key.p[dir.len] == '/')
+			return true;
+	return false;
+}
+
+/* Copy s without the directories that goal has only because of their entries.
+ * Which record those get depends on the order in which the entries change. */
+static void copy_explicit(
+    const struct state *s, const struct state *goal, struct state *out)
+{
+	tally_buf_reset(&out->bytes);
+	for (const struct record *r = s->records; r < s->records + s->count;
+	     r++) {
+		const struct entry *e = find(goal, r->key);
+
+		if (r->e.kind != TALLY_KIND_DIR ||
+		    !(e ? e->is_automatic
+			: r->e.is_automatic || has_entries(goal, r->key)))
+			stage_item_put(&out->bytes, r->key, r->raw);
+	}
+	state_index(out);
+}
+
+static void must_be_like(const struct state *goal, bool with_links)
+{
+	struct state a = {.bytes = tally_buf(SIZE_MAX)}, b = a;
+
+	copy_explicit(goal, goal, &a);
+	copy_explicit(now(), goal, &b);
+	must_include(&a, &b, tally_bytes_str(""), with_links);
+	must_include(&b, &a, tally_bytes_str(""), false);
+	tally_buf_fini(&a.bytes);
+	tally_buf_fini(&b.bytes);
+}
+
+/* A tiny history may lack the room for a chunk that is unused between two
+ * batches. A resumed revert may find the start of its ranges trimmed, or give
+ * an implicit directory a record. */
+static bool may_stop(bool is_resumed)
+{
+	const uint64_t problem = summary.n[UNDO_F_PROBLEM];
+
+	return problem == UNDO_UNRECOVERABLE ||
+	       (is_resumed && (problem == UNDO_OUT_OF_RANGE ||
+				  problem == UNDO_OVER_QUOTA));
+}
+
+/* Batches must end as the atomic revert does. If that is refused, none runs. */
+static void try_batches(struct cmd op, between_fn *between)
+{
+	const uint64_t before = revision();
+	const size_t trace_len = trace.len;
+	bool is_accepted, has_expired, has_skipped;
+
+	RUN_MUST(!store_savepoint(t));
+	is_accepted = commit(op);
+	has_expired = revision() != before + f.r.changed;
+	has_skipped = summary.n[UNDO_F_CONFLICTS];
+	state_copy(&atomic);
+	store_rollback(t);
+	trace.len = trace_len;
+	if (has_expired)
+		return;
+	RUN_MUST(!store_savepoint(t));
+	f.r.err = 0;
+	if (revert_in_batches(op, between)) {
+		MUST(is_accepted, "only the atomic revert is refused");
+		/* A batch does not know of the names that are skipped. */
+		must_be_like(&atomic, !has_skipped);
+	} else if (!may_stop(between != go_on)) {
+		MUST(!is_accepted && revision() == before,
+		    "the batches are refused: problem %" PRIu64
+		    ", conflict %" PRIu64 " of \"%.*s\"",
+		    summary.n[UNDO_F_PROBLEM], summary.n[UNDO_F_CONFLICT],
+		    summary.path_len, (const char *)summary.path);
+	}
+	store_rollback(t);
+	trace.len = trace_len;
+}
+
 /* --- all short histories */
 
 enum { SHORT_NAMES = 5, SHORT_MAX = 3 };
@@ -382,6 +577,10 @@ static void try_undo(struct cmd op, const struct state *goal)
 {
 	const size_t trace_len = trace.len;
 
+	if (op.type == CMD_REVERT && !op.undo.saved_revision) {
+		try_batches(op, go_on);
+		try_batches(op, interrupt);
+	}
 	RUN_MUST(!store_savepoint(t));
 	undo(op, goal);
 	store_rollback(t);
@@ -448,6 +647,7 @@ START_TEST(every_undo_of_every_short_history_is_right)
 	for (size_t i = 0; i < sizeof(start) / sizeof(*start); i++)
 		ck_assert_int_eq(tfsm_run(&f, &start[i]), 0);
 	extend(ops, 0, run_is_full() ? SHORT_MAX : SHORT_MAX - 1);
+	ck_assert_uint_gt(divided_count, 100);
 }
 END_TEST
 
@@ -637,7 +837,8 @@ static void restore_from_backup(struct cmd op, const struct state *goal)
 		RUN_MUST(!run(stage));
 	}
 	RUN_MUST(!undo_scope_digest(t, &op, f.now_ns / NS_PER_MS, digest));
-	if (pick(2))
+	/* The digest does not cover an expired entry that is moved in. */
+	if (pick(2) && !uses[EXPIRY])
 		random_change();
 	op.type = CMD_RESTORE_COMMIT;
 	op.undo.tree.digest = tally_bytes(digest, sizeof(digest));
@@ -666,6 +867,83 @@ static void random_apply(const struct state *goal)
 	(void)commit(op);
 }
 
+/* The paths that others have written since the batches began. */
+static struct tally_buf foreign_keys;
+
+static bool has_kept(struct tally_bytes key)
+{
+	const struct entry *was = find(&atomic, key), *is = find(now(), key);
+
+	/* An automatic directory comes and goes with its entries, and any
+	 * returns with one. */
+	if (was ? was->is_automatic : is && is->kind == TALLY_KIND_DIR)
+		return true;
+	return was && is ? stage_entry_eq(was, is) : was == is;
+}
+
+static void must_keep_foreign(void)
+{
+	struct tally_reader in = tally_reader(foreign_keys.p, foreign_keys.len);
+	struct tally_bytes key, unused;
+
+	while (in.left && stage_keyed_take(&in, &key, &unused))
+		MUST(has_kept(key), "a batch has overwritten \"%.*s\"",
+		    TEXT(entry_key_path(key)));
+}
+
+/* Note the keys of a that differ from b, unless they are as in base. */
+static void note_foreign(
+    const struct state *a, const struct state *b, const struct state *base)
+{
+	for (const struct record *r = a->records; r < a->records + a->count;
+	     r++) {
+		const struct entry *other = find(b, r->key);
+		const struct entry *was = find(base, r->key),
+				   *is = find(now(), r->key);
+
+		if ((!other || !stage_entry_eq(other, &r->e)) &&
+		    (was && is ? !stage_entry_eq(was, is) : was != is))
+			stage_item_put(
+			    &foreign_keys, r->key, tally_bytes("", 0));
+	}
+}
+
+static uint64_t base_revision;
+
+/* Make one change as another client, and sometimes interrupt. */
+static bool meddle(void)
+{
+	const struct state *before = now();
+
+	must_keep_foreign();
+	if (!foreign_keys.len && revision() < 3 * STEPS &&
+	    now()->count < RECORDS_MAX / 2) {
+		random_change();
+		f.r.err = 0;
+		note_foreign(before, now(), &states[base_revision]);
+		note_foreign(now(), before, &states[base_revision]);
+		state_copy(&atomic);
+	}
+	return !pick(3);
+}
+
+/* No batch may overwrite what is written meanwhile, even with UNDO_FORCE. */
+static void revert_in_company(struct cmd op)
+{
+	foreign_keys = tally_buf(SIZE_MAX);
+	base_revision = revision();
+	op.undo.saved_revision = 0;
+	f.r.err = 0;
+	if (!revert_in_batches(op, meddle)) {
+		/* It must not be resumed by the next revert. */
+		struct fsm_ctx c = {.fsm = f.fsm, .txn = t};
+
+		RUN_MUST(!undo_unfinished_put(&c, &op, tally_bytes(NULL, 0)));
+	}
+	must_keep_foreign();
+	tally_buf_fini(&foreign_keys);
+}
+
 static void random_undo(void)
 {
 	const unsigned back =
@@ -688,7 +966,9 @@ static void random_undo(void)
 	op.undo.policy = pick(UNDO_SKIP + 1);
 	/* With a backup, the history need not retain what is overwritten. */
 	op.undo.saved_revision = !op.caller.uid && pick(2) ? revision() : 0;
-	if (kind < 6 && pick(4))
+	if (kind < 4 && !uses[EXPIRY] && !pick(4))
+		revert_in_company(op);
+	else if (kind < 6 && pick(4))
 		try_undo(op, goal);
 	else if (kind < 6)
 		undo(op, goal);
@@ -698,7 +978,8 @@ static void random_undo(void)
 		random_apply(goal);
 }
 
-START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 1794962043)
+START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 100, 104,
+    133, 165, 180, 330, 815, 850, 1794962043)
 {
 	seed = run_seed();
 	for (int i = 0; i < HISTORIES; i++) {
@@ -707,8 +988,9 @@ START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 1794962043)
 		first_name = 4 * pick(2);
 		name_count = first_name ? 5 + pick(4) : 3 + pick(3);
 		begin_history();
-		for (int step = 0;
-		     step < STEPS && now()->count < RECORDS_MAX / 3; step++) {
+		for (int step = 0; step < STEPS && revision() < 3 * STEPS &&
+				   now()->count < RECORDS_MAX / 3;
+		     step++) {
 			if (!pick(12))
 				random_condition();
 			else if (!revision() || pick(2))

@@ -1,0 +1,352 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Divides the plan of a large revert into batches; see undo.h.
+ *
+ * Each path changes once, directly to its target. Its *time* is the first
+ * selected revision that changed it, and the latest times go first. The paths
+ * of a *set* share one time, and no batch ends within a time. Sets join:
+ *
+ * - the paths of a rename, and the names of one file;
+ * - the files of one revision, unless a chain of such revisions would join more
+ *   than an atomic revert may change.
+ *
+ * Times are then raised until each directory is made no later than its entries,
+ * and removed no earlier. */
+#include <config.h>
+
+#include "fsm/undo/undo_priv.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+
+/* If the times have not settled after this many rounds, there is no order. */
+enum { ROUNDS_MAX = 16 };
+
+/* An item in two disjoint-set forests (Tarjan, JACM 22(2), 1975). */
+enum forest { REQUIRED, WANTED, FORESTS };
+struct node {
+	uint32_t parent[FORESTS];
+	uint32_t size; /* of the WANTED set that it represents */
+	uint32_t set;  /* the item whose time counts for this one */
+	uint64_t time;
+};
+
+/* Report whether a batch lists i. Each removes the ancestors that it empties by
+ * itself. A path that stays as it is may lead to the inode that others join. */
+static bool is_listed(const struct undo_item *i)
+{
+	if (i->conflict || i->flags & UNDO_SKIPPED)
+		return false;
+	if (!(i->flags & UNDO_SELECTED))
+		return i->action == UNDO_ADD;
+	return i->action || i->flags & (UNDO_LINKED | UNDO_MOVED);
+}
+
+static bool has_directory(const struct undo_item *i)
+{
+	return i->kind_now == TALLY_KIND_DIR ||
+	       i->kind_wanted == TALLY_KIND_DIR;
+}
+
+/* --- sets */
+
+static uint32_t root_of(struct node *nodes, enum forest f, uint32_t n)
+{
+	while (nodes[n].parent[f] != n) {
+		nodes[n].parent[f] = nodes[nodes[n].parent[f]].parent[f];
+		n = nodes[n].parent[f];
+	}
+	return n;
+}
+
+/* Join two items in the forest f and in those after it. */
+static void join(struct node *nodes, enum forest f, uint32_t a, uint32_t b)
+{
+	for (; f < FORESTS; f++) {
+		const uint32_t root = root_of(nodes, f, b);
+
+		nodes[root_of(nodes, f, a)].parent[f] = root;
+	}
+}
+
+static int on_compare_pairs(const void *a, const void *b)
+{
+	const struct undo_pair *x = a, *y = b;
+
+	if (x->number != y->number)
+		return x->number > y->number ? -1 : 1;
+	return (x->item > y->item) - (x->item < y->item);
+}
+
+/* Sort pairs by descending number. */
+static struct undo_pair *pairs_sort(struct tally_buf *pairs, size_t *out_count)
+{
+	*out_count = pairs->len / sizeof(struct undo_pair);
+	if (*out_count)
+		qsort(pairs->p, *out_count, sizeof(struct undo_pair),
+		    on_compare_pairs);
+	return (void *)pairs->p;
+}
+
+void undo_pair_add(struct tally_buf *pairs, uint64_t number, size_t item)
+{
+	const struct undo_pair pair = {number, (uint32_t)item};
+
+	tally_buf_put(pairs, &pair, sizeof(pair));
+}
+
+static int join_links(struct undo_plan *p, struct node *nodes)
+{
+	const struct undo_link *links = (const void *)p->links.p;
+	struct tally_buf inodes = tally_buf(SIZE_MAX);
+	const struct undo_pair *all;
+	size_t count;
+	int err;
+
+	for (size_t n = 0; n < p->links.len / sizeof(*links); n++) {
+		const size_t item = (size_t)(links[n].item - p->items);
+
+		if (links[n].ino_now)
+			undo_pair_add(&inodes, links[n].ino_now, item);
+		if (links[n].ino_wanted)
+			undo_pair_add(&inodes, links[n].ino_wanted, item);
+	}
+	all = pairs_sort(&inodes, &count);
+	for (size_t n = 1; n < count; n++)
+		if (all[n].number == all[n - 1].number)
+			join(nodes, REQUIRED, all[n].item, all[n - 1].item);
+	err = inodes.err;
+	tally_buf_fini(&inodes);
+	return err;
+}
+
+static void join_revisions(struct undo_plan *p, struct node *nodes)
+{
+	const struct undo_pair *previous = NULL;
+	size_t count;
+	const struct undo_pair *all = pairs_sort(&p->changes, &count);
+
+	for (const struct undo_pair *c = all; c < all + count; c++) {
+		const struct undo_item *i = &p->items[c->item];
+
+		if (!is_listed(i) || has_directory(i))
+			continue;
+		if (previous && previous->number == c->number)
+			join(nodes, WANTED, c->item, previous->item);
+		previous = c;
+	}
+}
+
+static int make_sets(struct undo_plan *p, struct node *nodes)
+{
+	int err;
+
+	for (uint32_t n = 0; n < p->count; n++)
+		nodes[n] = (struct node){.parent = {n, n}, .time = UINT64_MAX};
+	for (uint32_t n = 0; n < p->count; n++) {
+		join(nodes, REQUIRED, n, p->items[n].group);
+		if (p->items[n].from != UNDO_NO_ITEM)
+			join(nodes, REQUIRED, n, p->items[n].from);
+	}
+	err = join_links(p, nodes);
+	join_revisions(p, nodes);
+	for (uint32_t n = 0; n < p->count; n++)
+		nodes[root_of(nodes, WANTED, n)].size +=
+		    is_listed(&p->items[n]);
+	for (uint32_t n = 0; n < p->count; n++) {
+		uint32_t set = root_of(nodes, WANTED, n);
+
+		if (nodes[set].size > p->opts.atomic_entries)
+			set = root_of(nodes, REQUIRED, n);
+		nodes[n].set = set;
+		if (is_listed(&p->items[n]))
+			nodes[set].time =
+			    MIN(nodes[set].time, p->items[n].target);
+	}
+	return err;
+}
+
+/* --- times */
+
+/* Let the item a go no later than b. Returns true if that changes its time. */
+static bool put_before(struct node *nodes, uint32_t a, uint32_t b)
+{
+	uint64_t *time = &nodes[nodes[a].set].time;
+	const uint64_t least = nodes[nodes[b].set].time;
+
+	if (*time >= least)
+		return false;
+	*time = least;
+	return true;
+}
+
+/* Order an item and its ancestors. Returns true if a time has changed. */
+static bool order_item(
+    const struct undo_plan *p, struct node *nodes, uint32_t n)
+{
+	bool has_changed = false;
+
+	for (uint32_t up = p->items[n].parent; up != UNDO_NO_ITEM;
+	     up = p->items[up].parent) {
+		const struct undo_item *dir = &p->items[up];
+
+		if (!is_listed(dir))
+			continue;
+		if (dir->kind_now != TALLY_KIND_DIR && p->items[n].kind_wanted)
+			has_changed |= put_before(nodes, up, n);
+		else if (dir->kind_wanted != TALLY_KIND_DIR)
+			has_changed |= put_before(nodes, n, up);
+	}
+	return has_changed;
+}
+
+static bool settle_times(const struct undo_plan *p, struct node *nodes)
+{
+	for (int round = 0; round < ROUNDS_MAX; round++) {
+		bool has_changed = false;
+
+		for (uint32_t n = 0; n < p->count; n++)
+			if (is_listed(&p->items[n]))
+				has_changed |= order_item(p, nodes, n);
+		if (!has_changed)
+			return true;
+	}
+	return false;
+}
+
+int undo_batch_order(struct undo_plan *p, struct tally_buf *out)
+{
+	struct node *nodes = tally_try_alloc(p->count * sizeof(*nodes));
+	size_t unused;
+	int err = nodes ? make_sets(p, nodes) : TALLY_ENOMEM;
+
+	if (!err && !settle_times(p, nodes))
+		err = undo_refuse(p, UNDO_TOO_LARGE);
+	for (uint32_t n = 0; !err && n < p->count; n++)
+		if (is_listed(&p->items[n]))
+			undo_pair_add(out, nodes[nodes[n].set].time, n);
+	(void)pairs_sort(out, &unused);
+	free(nodes);
+	return err ? err : out->err;
+}
+
+/* --- the items of a batch; doc/dev/FORMAT.md has their encoding */
+
+enum { ITEM_MOVED = 1 << 0, ITEM_REVIVED = 1 << 1 };
+
+/* Report whether dir is the UNDO_KEPT ancestor of i, if no lower one is. */
+static bool is_kept(const struct undo_item *dir, const struct undo_item *i)
+{
+	if (!undo_applies(dir))
+		return dir->kind_now;
+	return dir->kind_wanted || (is_listed(dir) && !i->kind_wanted);
+}
+
+void undo_batch_put(
+    struct undo_plan *p, struct undo_item *i, struct tally_buf *out)
+{
+	const struct undo_item *kept = undo_at(p, i->parent);
+
+	while (kept && !is_kept(kept, i))
+		kept = undo_at(p, kept->parent);
+	tally_buf_le16(out, (uint16_t)i->key.len);
+	tally_buf_put(out, i->key.p, i->key.len);
+	tally_buf_le16(out, (uint16_t)(kept ? kept->key.len : 0));
+	tally_buf_le64(out, i->target);
+	tally_buf_u8(out, (i->flags & UNDO_MOVED ? ITEM_MOVED : 0) |
+			      (i->flags & UNDO_REVIVED ? ITEM_REVIVED : 0));
+	if (i->flags & UNDO_MOVED)
+		tally_buf_le32(out, undo_group(p, i)->group);
+}
+
+bool undo_batch_take(struct tally_reader *in, struct undo_item *out,
+    struct tally_bytes *out_kept)
+{
+	struct tally_bytes path;
+	unsigned flags;
+
+	*out = (struct undo_item){.key = rd_bytes(in, rd_le16(in))};
+	*out_kept = tally_bytes(out->key.p, rd_le16(in));
+	out->target = rd_le64(in);
+	flags = rd_u8(in);
+	if (flags & ITEM_REVIVED)
+		out->flags |= UNDO_REVIVED;
+	if (flags & ITEM_MOVED) {
+		out->flags |= UNDO_MOVED;
+		out->group = rd_le32(in);
+	}
+	if (in->bad || out->key.len < ENTRY_KEY_HEAD_LEN)
+		return false;
+	if (out->key.p[0] != TALLY_SPACE_KEYS &&
+	    out->key.p[0] != TALLY_SPACE_BLOBS)
+		return false;
+	if (out_kept->len && (out_kept->len <= ENTRY_KEY_HEAD_LEN ||
+				 out_kept->len >= out->key.len ||
+				 out->key.p[out_kept->len] != '/'))
+		return false;
+	path = entry_key_path(out->key);
+	return !path.len || !tally_path_check(path);
+}
+
+/* --- the record of an unfinished revert
+ *
+ * It is an idempotency record whose key is too long for a client to send. Its
+ * result is the last batch, without the items and with the totals after it. */
+
+enum {
+	RECORD_KEY_MIN = CMD_IDEM_MAX + 4,
+	RECORD_KEY_MAX = RECORD_KEY_MIN + TALLY_PATH_MAX,
+};
+
+/* Return a command whose idempotency key is that of the record for op. */
+static struct cmd record_owner(
+    const struct cmd *op, uint8_t buf[RECORD_KEY_MAX])
+{
+	struct cmd owner = *op;
+
+	tally_assert(op->key.len <= TALLY_PATH_MAX);
+	memset(buf, 0, CMD_IDEM_MAX);
+	put_le32(buf + CMD_IDEM_MAX, op->caller.uid);
+	if (op->key.len)
+		memcpy(buf + RECORD_KEY_MIN, op->key.p, op->key.len);
+	owner.idem = tally_bytes(buf, RECORD_KEY_MIN + op->key.len);
+	return owner;
+}
+
+int undo_unfinished_get(struct store_txn *t, const struct cmd *op,
+    int64_t now_ns, struct cmd_result *record, struct cmd *out)
+{
+	uint8_t buf[RECORD_KEY_MAX];
+	const struct cmd owner = record_owner(op, buf);
+	struct tally_reader in;
+	const int err = query_idem_result(t, &owner, now_ns, record);
+
+	if (err)
+		return err;
+	in = tally_reader(record->data.p, record->data.len);
+	return cmd_decode(&in, out);
+}
+
+int undo_unfinished_put(
+    struct fsm_ctx *c, const struct cmd *op, struct tally_bytes totals)
+{
+	static const uint8_t no_request[FSM_IDEM_HASH_LEN];
+	uint8_t buf[RECORD_KEY_MAX];
+	const struct cmd owner = record_owner(op, buf);
+	struct cmd saved = *op;
+	struct cmd_result record;
+	int err = fsm_idem_drop(c, &owner);
+
+	if (err || !op->undo.batch.has_more)
+		return err;
+	saved.undo.batch.items.len = 0;
+	saved.undo.batch.totals = totals;
+	cmd_result_init(&record);
+	cmd_encode(&saved, &record.data);
+	err = record.data.err ? TALLY_ENOMEM
+			      : fsm_idem_save(c, &owner, no_request, &record);
+	cmd_result_fini(&record);
+	return err;
+}
