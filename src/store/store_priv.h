@@ -134,6 +134,10 @@ struct store_txn {
 	struct list idle;       /* in env, while parked */
 	MDB_txn *txn;
 	MDB_txn *parent; /* in STORE_SAVEPOINT, txn is its child */
+	/* For access to single records, opened on demand. LMDB searches only
+	 * a cursor's leaf if the key belongs there, as it does for the write
+	 * after a read, or in a run of neighbouring keys. */
+	MDB_cursor *cursors[STORE_DB_COUNT];
 	bool is_journaled;
 	int err; /* first failure */
 	size_t dirty;
@@ -143,6 +147,8 @@ struct store_txn {
 	struct store_integrity saved_integrity;
 };
 
+/* Close t->cursors. Call this before t->txn ends, is reset or gets a child. */
+void store_close_cursors(struct store_txn *t);
 /* Change the phase of t, and assert that the transition is allowed. */
 void store_txn_move(struct store_txn *t, enum store_phase to);
 

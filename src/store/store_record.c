@@ -78,32 +78,55 @@ static int raw_get(MDB_txn *txn, MDB_dbi dbi, unsigned db,
 	return 0;
 }
 
-static int raw_put(MDB_txn *txn, MDB_dbi dbi, struct tally_bytes key,
-    struct tally_bytes value, uint64_t checksum, unsigned flags)
+/* Write a value into the space that LMDB has reserved for it. */
+static void raw_fill(MDB_val space, struct tally_bytes value, uint64_t checksum)
+{
+	if (value.len)
+		memmove((uint8_t *)space.mv_data + STORE_CHECKSUM_LEN, value.p,
+		    value.len);
+	put_le64(space.mv_data, checksum);
+}
+
+/* Open t->cursors[db] unless it is open. */
+static int raw_open(struct store_txn *t, enum store_db db)
+{
+	if (t->cursors[db])
+		return 0;
+	return mdb_cursor_open(t->txn, t->env->dbi[db], &t->cursors[db]);
+}
+
+static int raw_put(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, uint64_t checksum,
+    unsigned flags)
 {
 	MDB_val k = store_val(key);
 	MDB_val v = {.mv_size = STORE_CHECKSUM_LEN + value.len};
-	int rc = mdb_put(txn, dbi, &k, &v, flags | MDB_RESERVE);
+	int rc = raw_open(t, db);
 
-	if (rc)
-		return rc;
-	if (value.len)
-		memmove((uint8_t *)v.mv_data + STORE_CHECKSUM_LEN, value.p,
-		    value.len);
-	put_le64(v.mv_data, checksum);
-	return 0;
+	if (!rc)
+		rc =
+		    mdb_cursor_put(t->cursors[db], &k, &v, flags | MDB_RESERVE);
+	if (!rc)
+		raw_fill(v, value, checksum);
+	return rc;
 }
 
-/* Move the cursor and check that it finds either nothing or an intact key
- * that sorts before (side -1) or after (side 1) key. */
-static int raw_neighbour(MDB_cursor *cursor, enum store_db db,
-    struct tally_bytes key, MDB_cursor_op op, int side)
+static int raw_del(
+    struct store_txn *t, enum store_db db, struct tally_bytes key)
 {
 	MDB_val k = store_val(key), v;
-	int rc = mdb_cursor_get(cursor, &k, &v, op);
+	int rc = raw_open(t, db);
 
-	if (rc)
-		return rc;
+	if (!rc)
+		rc = mdb_cursor_get(t->cursors[db], &k, &v, MDB_SET);
+	return rc ? rc : mdb_cursor_del(t->cursors[db], 0);
+}
+
+/* Check that the record k, v has an intact key that sorts before (side -1) or
+ * after (side 1) key. */
+static int raw_check_neighbour(
+    enum store_db db, struct tally_bytes key, MDB_val k, MDB_val v, int side)
+{
 	if (!store_key_matches(db, store_bytes(k), store_bytes(v)))
 		return STORE_BAD_CHECKSUM;
 	return side * tally_bytes_cmp(store_bytes(k), key) > 0
@@ -111,21 +134,45 @@ static int raw_neighbour(MDB_cursor *cursor, enum store_db db,
 		   : STORE_BAD_ORDER;
 }
 
-/* Return MDB_NOTFOUND if the absence of key is confirmed. */
-static int raw_confirm_miss(
-    struct store_txn *t, enum store_db db, struct tally_bytes key)
+/* Find key and its unverified value. Returns MDB_NOTFOUND if its absence is
+ * confirmed. *out_key is then its successor, or empty if there is none. */
+static int raw_find(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes *out_key,
+    struct tally_bytes *out_raw)
 {
-	MDB_cursor *cursor;
-	int rc = mdb_cursor_open(t->txn, t->env->dbi[db], &cursor);
+	MDB_val k = store_val(key), v;
+	MDB_cursor_op back = MDB_LAST;
+	int rc = raw_open(t, db);
 
-	if (rc)
-		return rc;
-	rc = raw_neighbour(cursor, db, key, MDB_SET_RANGE, 1);
-	if (rc == 0 || rc == MDB_NOTFOUND)
-		rc = raw_neighbour(
-		    cursor, db, key, rc ? MDB_LAST : MDB_PREV, -1);
-	mdb_cursor_close(cursor);
+	*out_key = *out_raw = tally_bytes(NULL, 0);
+	if (!rc)
+		rc = mdb_cursor_get(t->cursors[db], &k, &v, MDB_SET_RANGE);
+	if (!rc) {
+		*out_key = store_bytes(k);
+		*out_raw = store_bytes(v);
+		if (tally_bytes_eq(*out_key, key))
+			return 0;
+		rc = raw_check_neighbour(db, key, k, v, 1);
+		back = MDB_PREV;
+	}
+	if (!rc || rc == MDB_NOTFOUND)
+		rc = mdb_cursor_get(t->cursors[db], &k, &v, back);
+	if (!rc)
+		rc = raw_check_neighbour(db, key, k, v, -1);
 	return rc ? rc : MDB_NOTFOUND;
+}
+
+/* Return MDB_NOTFOUND if key is confirmed to be absent, and to be followed by
+ * successor, which is empty at the end. */
+static int raw_confirm_miss(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes successor)
+{
+	struct tally_bytes found, raw;
+	const int rc = raw_find(t, db, key, &found, &raw);
+
+	if (rc && rc != MDB_NOTFOUND)
+		return rc;
+	return rc && tally_bytes_eq(found, successor) ? rc : STORE_BAD_ORDER;
 }
 
 /* The caller must pass the result to iter_found. */
@@ -166,9 +213,15 @@ int store_meta_get(
 int store_meta_put_bytes(MDB_txn *txn, MDB_dbi meta, struct tally_bytes key,
     struct tally_bytes value)
 {
-	return STORE_CALL(raw_put(txn, meta, key, value,
-			      store_checksum(STORE_META, key, value), 0),
-	    "meta");
+	MDB_val k = store_val(key);
+	MDB_val v = {.mv_size = STORE_CHECKSUM_LEN + value.len};
+	const uint64_t checksum = store_checksum(STORE_META, key, value);
+	const int err =
+	    STORE_CALL(mdb_put(txn, meta, &k, &v, MDB_RESERVE), "meta");
+
+	if (!err)
+		raw_fill(v, value, checksum);
+	return err;
 }
 
 int store_meta_put(
@@ -182,7 +235,11 @@ int store_meta_put(
 /* Record a storage error, which dooms the transaction. */
 static int record_fail(struct store_txn *t, int err)
 {
-	if (err && err != TALLY_ENOTFOUND && !t->err && t->phase != STORE_LENT)
+	if (!err || err == TALLY_ENOTFOUND)
+		return err;
+	/* A failed search may leave its cursor on any page. */
+	store_close_cursors(t);
+	if (!t->err && t->phase != STORE_LENT)
 		t->err = err;
 	return err;
 }
@@ -241,9 +298,8 @@ static int record_write(struct store_txn *t, enum store_db db,
     unsigned flags)
 {
 	t->dirty += key.len + value.len + RECORD_DIRTY_BYTES;
-	return record_fail(t, STORE_CALL(raw_put(t->txn, t->env->dbi[db], key,
-					     value, checksum, flags),
-				  "put"));
+	return record_fail(
+	    t, STORE_CALL(raw_put(t, db, key, value, checksum, flags), "put"));
 }
 
 int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
@@ -255,16 +311,14 @@ int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
 static int record_get(struct store_txn *t, enum store_db db,
     struct tally_bytes key, bool is_whole, struct tally_bytes *out)
 {
-	MDB_val k = store_val(key), v;
+	struct tally_bytes found, raw;
 	int err;
 
 	tally_assert(store_txn_may_read(t));
-	err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
+	err = STORE_CALL(raw_find(t, db, key, &found, &raw), "get");
 	if (!err)
-		err = is_whole ? record_read(db, key, store_bytes(v), out)
-			       : record_read_head(db, key, store_bytes(v), out);
-	else if (err == TALLY_ENOTFOUND)
-		err = STORE_CALL(raw_confirm_miss(t, db, key), "get");
+		err = is_whole ? record_read(db, key, raw, out)
+			       : record_read_head(db, key, raw, out);
 	return record_fail(t, err);
 }
 
@@ -302,7 +356,6 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
 int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes old)
 {
-	MDB_val k = store_val(key);
 	int err = store_db_hashed(db) ? 0 : store_get(t, db, key, &old);
 
 	if (err)
@@ -310,8 +363,7 @@ int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	record_account(t, db, key, old, store_checksum(db, key, old), -1);
 	store_journal_add(t, db, key, NULL, old);
 	t->dirty += key.len + RECORD_DIRTY_BYTES;
-	return record_fail(t,
-	    STORE_CALL(mdb_del(t->txn, t->env->dbi[db], &k, NULL), "delete"));
+	return record_fail(t, STORE_CALL(raw_del(t, db, key), "delete"));
 }
 
 static int record_add(struct store_txn *t, enum store_db db,
@@ -418,8 +470,10 @@ int store_iter_seek(struct store_iter *it, struct tally_bytes key,
 	 * prefix is applied afterwards, because key may exist outside it. */
 	if (err == TALLY_ENOTFOUND ||
 	    (!err && !tally_bytes_eq(key, it->found_key))) {
-		int miss =
-		    STORE_CALL(raw_confirm_miss(it->txn, it->db, key), "seek");
+		const struct tally_bytes next =
+		    err ? tally_bytes(NULL, 0) : it->found_key;
+		const int miss = STORE_CALL(
+		    raw_confirm_miss(it->txn, it->db, key, next), "seek");
 
 		if (miss != TALLY_ENOTFOUND)
 			err = miss;
@@ -465,22 +519,34 @@ int store_seek(struct store_txn *t, enum store_db db, struct tally_bytes key,
     size_t prefix_len, struct tally_bytes *out_key,
     struct tally_bytes *out_value)
 {
-	struct store_iter *it;
-	int err = store_iter_open(t, db, &it);
+	struct tally_bytes found, raw;
+	int err;
 
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(key.p, prefix_len));
-	err = store_iter_seek(it, key, out_key, out_value);
-	store_iter_close(it);
-	return err;
+	tally_assert(store_txn_may_read(t));
+	err = STORE_CALL(raw_find(t, db, key, &found, &raw), "seek");
+	if (!err)
+		err = STORE_CALL(
+		    store_key_matches(db, key, raw) ? 0 : STORE_BAD_CHECKSUM,
+		    "seek");
+	if (err && err != TALLY_ENOTFOUND)
+		return record_fail(t, err);
+	if (!found.len ||
+	    !tally_bytes_starts(found, tally_bytes(key.p, prefix_len)))
+		return TALLY_ENOTFOUND;
+	*out_key = found;
+	if (!out_value)
+		return 0;
+	return record_fail(t, record_read(db, found, raw, out_value));
 }
 
-/* Delete the current record, which has just been verified. */
-static int iter_delete(
-    struct store_iter *it, struct tally_bytes key, struct tally_bytes value)
+int store_iter_del(struct store_iter *it)
 {
+	struct tally_bytes key = {0}, value = {0};
+	const int err = iter_move(it, MDB_GET_CURRENT, &key, &value);
+
 	tally_assert(!store_db_hashed(it->db)); /* it bypasses the journal */
+	if (err)
+		return err;
 	record_account(
 	    it->txn, it->db, key, value, get_le64(it->found_raw.p), -1);
 	it->txn->dirty += RECORD_DIRTY_BYTES;
@@ -488,33 +554,20 @@ static int iter_delete(
 	    it->txn, STORE_CALL(mdb_cursor_del(it->cursor, 0), "delete"));
 }
 
-int store_iter_del(struct store_iter *it)
-{
-	struct tally_bytes key = {0}, value = {0};
-	int err = iter_move(it, MDB_GET_CURRENT, &key, &value);
-
-	return err ? err : iter_delete(it, key, value);
-}
-
 int store_remove(struct store_txn *t, enum store_db db, struct tally_bytes key,
     size_t *out_len)
 {
-	struct store_iter it = {.txn = t, .db = db};
-	struct tally_bytes found = {0}, value = {0};
-	int err = STORE_CALL(
-	    mdb_cursor_open(t->txn, t->env->dbi[db], &it.cursor), "cursor");
+	struct tally_bytes old;
+	const int err = store_get(t, db, key, &old);
 
+	tally_assert(!store_db_hashed(db)); /* it bypasses the journal */
 	if (err)
-		return record_fail(t, err);
-	err = store_iter_seek(&it, key, &found, NULL);
-	if (!err && !tally_bytes_eq(found, key))
-		err = TALLY_ENOTFOUND;
-	if (!err)
-		err = store_iter_value(&it, &value);
-	if (!err && out_len)
-		*out_len = value.len;
-	if (!err)
-		err = iter_delete(&it, key, value);
-	mdb_cursor_close(it.cursor);
-	return record_fail(t, err);
+		return err;
+	if (out_len)
+		*out_len = old.len;
+	/* The checksum, which has just been verified, precedes the value. */
+	record_account(
+	    t, db, key, old, get_le64(old.p - STORE_CHECKSUM_LEN), -1);
+	t->dirty += RECORD_DIRTY_BYTES;
+	return record_fail(t, STORE_CALL(raw_del(t, db, key), "delete"));
 }

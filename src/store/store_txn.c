@@ -48,6 +48,15 @@ void store_txn_move(struct store_txn *t, enum store_phase to)
 	t->phase = to;
 }
 
+void store_close_cursors(struct store_txn *t)
+{
+	for (int db = 0; db < STORE_DB_COUNT; db++) {
+		if (t->cursors[db])
+			mdb_cursor_close(t->cursors[db]);
+		t->cursors[db] = NULL;
+	}
+}
+
 /* commits is the environment's count from before the transaction began. A
  * later count might include a commit that a reader's snapshot rightly lacks. */
 static int txn_load_state(struct store_txn *t, uint64_t commits)
@@ -124,6 +133,7 @@ int store_commit(struct store_txn *t)
 		store_abort(t);
 		return err;
 	}
+	store_close_cursors(t);
 	/* LMDB frees its transaction even if this fails. */
 	err = STORE_CALL(txn_commit_mdb(t->txn), "commit");
 	if (!err)
@@ -145,6 +155,7 @@ void store_abort(struct store_txn *t)
 	if (t->phase == STORE_PARKED) /* hide it from a concurrent swap */
 		list_del(&t->idle);
 	pthread_mutex_unlock(&s->lock);
+	store_close_cursors(t);
 	if (t->phase == STORE_SAVEPOINT) {
 		mdb_txn_abort(t->txn);
 		t->txn = t->parent;
@@ -180,6 +191,7 @@ void store_reset(struct store_txn *t)
 	if (is_reset)
 		return;
 	tally_assert(t->phase == STORE_READING);
+	store_close_cursors(t);
 	/* This releases the snapshot, but retains the slot
 	 * in the reader table. */
 	mdb_txn_reset(t->txn);
@@ -228,6 +240,7 @@ int store_savepoint(struct store_txn *t)
 	int err;
 
 	tally_assert(t->phase == STORE_WRITING);
+	store_close_cursors(t);
 	err = STORE_CALL(
 	    mdb_txn_begin(t->env->mdb, t->txn, 0, &child), "savepoint");
 	if (err) {
@@ -250,6 +263,7 @@ int store_release(struct store_txn *t)
 	int err;
 
 	tally_assert(t->phase == STORE_SAVEPOINT);
+	store_close_cursors(t);
 	err = STORE_CALL(mdb_txn_commit(t->txn), "release");
 	t->txn = t->parent;
 	t->parent = NULL;
@@ -262,6 +276,7 @@ int store_release(struct store_txn *t)
 void store_rollback(struct store_txn *t)
 {
 	tally_assert(t->phase == STORE_SAVEPOINT);
+	store_close_cursors(t);
 	mdb_txn_abort(t->txn);
 	t->txn = t->parent;
 	t->parent = NULL;

@@ -380,6 +380,101 @@ START_TEST(cursors_delete_where_they_stand)
 }
 END_TEST
 
+enum { MODEL_KEYS = 400, MODEL_STEPS = 40000 };
+
+/* The length of each key's value, or 0 if it is absent. */
+struct lengths {
+	size_t of[MODEL_KEYS];
+};
+
+/* Long keys make a deep tree, whose pages often split and merge. */
+static struct tally_bytes model_key(unsigned n)
+{
+	static uint8_t key[300];
+
+	put_be32(key, n);
+	return tally_bytes(key, sizeof(key));
+}
+
+/* Check the result of a seek to key n. */
+static void check_seek(
+    const struct lengths *m, unsigned n, int err, struct tally_bytes found)
+{
+	while (n < MODEL_KEYS && !m->of[n])
+		n++;
+	RUN_MUST(err == (n < MODEL_KEYS ? 0 : TALLY_ENOTFOUND));
+	RUN_MUST(err || get_be32(found.p) == n);
+}
+
+/* Read key n in every way, and then write it or, if len is 0, delete it. */
+static void model_step(struct store_txn *t, struct store_iter *it,
+    struct lengths *m, unsigned n, size_t len)
+{
+	static const uint8_t zeros[5000];
+	const struct tally_bytes key = model_key(n);
+	struct tally_bytes found = none, value = none;
+	int err = store_seek(t, STORE_IDEM, key, 0, &found, NULL);
+
+	check_seek(m, n, err, found);
+	err = store_iter_seek(it, key, &found, NULL);
+	check_seek(m, n, err, found);
+	err = store_get(t, STORE_IDEM, key, &value);
+	RUN_MUST(err == (m->of[n] ? 0 : TALLY_ENOTFOUND));
+	RUN_MUST(value.len == m->of[n]);
+	if (len)
+		RUN_MUST(!store_put(
+		    t, STORE_IDEM, key, tally_bytes(zeros, len), none));
+	else if (!err && n % 3 == 0)
+		RUN_MUST(!store_iter_del(it));
+	else if (n % 3 == 1)
+		RUN_MUST(store_remove(t, STORE_IDEM, key, NULL) == err);
+	else
+		RUN_MUST(store_del(t, STORE_IDEM, key, none) == err);
+	m->of[n] = len;
+}
+
+/* The transaction's own cursors must follow the changes of an iterator, and
+ * must not outlive a savepoint. The database fills and empties in turn. */
+START_RANDOM_TEST(records_match_a_model, 3)
+{
+	struct lengths m = {{0}}, saved = m;
+	struct store_txn *t = begin();
+	unsigned seed = (unsigned)run_seed(), n = 0;
+	bool has_savepoint = false;
+
+	for (int step = 0; step < MODEL_STEPS;) {
+		const bool fills = step / 4000 % 2 == 0;
+		struct store_iter *it;
+
+		RUN_MUST(!store_iter_open(t, STORE_IDEM, &it));
+		for (int i = rand_r(&seed) % 100; i >= 0; i--, step++) {
+			const unsigned r = (unsigned)rand_r(&seed);
+			const size_t len = r % 50 ? 1 + r % 200 : 5000;
+
+			n = (n + (r % 7 ? 1 : r)) % MODEL_KEYS;
+			model_step(t, it, &m, n, fills && r % 3 ? len : 0);
+		}
+		store_iter_close(it);
+		if (has_savepoint && step % 3) {
+			RUN_MUST(!store_release(t));
+		} else if (has_savepoint) {
+			store_rollback(t);
+			m = saved;
+		} else if (step % 3) {
+			RUN_MUST(!store_savepoint(t));
+			saved = m;
+			has_savepoint = true;
+			continue;
+		} else {
+			RUN_MUST(!store_commit(t));
+			t = begin();
+		}
+		has_savepoint = false;
+	}
+	store_abort(t);
+}
+END_TEST
+
 START_TEST(the_first_failure_sticks)
 {
 	struct store_txn *t = begin();
@@ -603,10 +698,11 @@ int main(void)
 	    an_abort_undoes_an_open_savepoint,
 	    readers_see_one_state_until_they_renew, a_reset_reader_pins_nothing,
 	    many_readers_are_possible_and_then_refused, cursors_walk_in_order,
-	    cursors_delete_where_they_stand, the_first_failure_sticks,
-	    a_failure_within_a_savepoint_sticks, a_full_store_keeps_what_it_has,
-	    live_bytes_follow_deletes, dirty_bytes_are_counted,
-	    a_newer_format_is_refused_by_name, a_damaged_meta_record_is_refused,
+	    cursors_delete_where_they_stand, records_match_a_model,
+	    the_first_failure_sticks, a_failure_within_a_savepoint_sticks,
+	    a_full_store_keeps_what_it_has, live_bytes_follow_deletes,
+	    dirty_bytes_are_counted, a_newer_format_is_refused_by_name,
+	    a_damaged_meta_record_is_refused,
 	    a_file_that_is_no_store_is_refused, missing_store_is_not_created};
 
 	return RUN_TESTS_WITHIN("store", on_open, on_close, tests);
