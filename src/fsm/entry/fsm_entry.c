@@ -531,6 +531,10 @@ int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path)
 	err = fsm_load(c, path, &dir);
 	if (err || !dir.exists || dir.e.kind != TALLY_KIND_DIR)
 		return err;
+	/* All changes of a revision have the same time. */
+	if (dir.e.mtime_ns == c->file_time_ns &&
+	    dir.e.ctime_ns == c->file_time_ns)
+		return 0;
 	e = dir.e;
 	e.mtime_ns = e.ctime_ns = c->file_time_ns;
 	tally_buf_reset(&c->fsm->record);

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/history/history.h"
 #include "wire/path.h"
 
 static struct tfsm f;
@@ -210,6 +211,33 @@ START_TEST(parent_times_are_updated)
 	ck_assert_int_eq(attr_of("d").mtime_ns, before.mtime_ns);
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "d/a"), 0);
 	ck_assert_int_gt(attr_of("d").mtime_ns, before.mtime_ns);
+}
+END_TEST
+
+START_TEST(a_revision_touches_a_directory_once)
+{
+	const struct cmd steps[] = {tfsm_op_value(CMD_SET, "d/a", "1"),
+	    tfsm_op_value(CMD_SET, "e/a", "1"),
+	    tfsm_op_value(CMD_SET, "d/b", "1"), tfsm_op(CMD_DELETE, "e/a")};
+	const struct tfsm_branch none = {NULL, 0};
+	struct history_id id = {0, 0};
+	struct history_change c;
+	struct store_txn *t;
+	struct cmd op;
+	int touches = 0;
+
+	ck_assert_int_eq(do_mkdir("d"), 0);
+	ck_assert_int_eq(do_mkdir("e"), 0);
+	op = tfsm_op_txn(&f, none, (struct tfsm_branch){steps, 4}, none);
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	ck_assert_int_eq(attr_of("d").mtime_ns, attr_of("d/b").ctime_ns);
+	ck_assert_int_eq(attr_of("e").mtime_ns, attr_of("d/b").ctime_ns);
+	id.revision = tfsm_state(&f).revision;
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	for (; !history_change_get(t, 1, id, &c); id.number++)
+		touches += c.kind == HISTORY_TOUCH;
+	store_abort(t);
+	ck_assert_int_eq(touches, 2);
 }
 END_TEST
 
@@ -482,10 +510,10 @@ int main(void)
 	    nothing_replaces_a_directory, neighbours_are_not_children,
 	    implicit_directories_live_with_their_content,
 	    explicit_directories_stay, rmdir_removes_empty_directories_only,
-	    parent_times_are_updated, the_root_takes_attributes,
-	    symlinks_hold_any_target, setattr_honors_the_mask,
-	    atime_changes_only_when_set, setattr_resizes_values_only,
-	    attributes_make_a_directory_explicit,
+	    parent_times_are_updated, a_revision_touches_a_directory_once,
+	    the_root_takes_attributes, symlinks_hold_any_target,
+	    setattr_honors_the_mask, atime_changes_only_when_set,
+	    setattr_resizes_values_only, attributes_make_a_directory_explicit,
 	    xattrs_are_set_replaced_and_removed, xattrs_have_limits};
 
 	return RUN_TESTS_WITHIN("fsm_dir", on_open, on_close, tests);
