@@ -4,6 +4,7 @@
 
 #include "store/store_priv.h"
 
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,8 +13,23 @@
 #include "wire/record/entry.h"
 #include "wire/path.h"
 
-/* For one transaction, with partly filled pages and derived databases. */
-enum { LOAD_MAP_BYTES = 8 * STORE_TXN_SOFT_MAX };
+enum {
+	/* A small transaction stays in the processor's cache. */
+	LOAD_TXN_BYTES = 4 << 20,
+	/* Of the names that are sorted together. */
+	LOAD_RUN_BYTES = 48 << 20,
+	/* For a transaction of store_load_finish, with partly filled pages and
+	 * derived databases. */
+	LOAD_MAP_BYTES = 8 * STORE_TXN_SOFT_MAX,
+};
+
+/* A loaded entry that is not in the inode index yet. */
+struct load_name {
+	uint64_t ino;
+	uint32_t key_at; /* in store_load.keys */
+	uint16_t key_len;
+	uint16_t links;
+};
 
 struct store_load {
 	struct store *store;
@@ -23,6 +39,9 @@ struct store_load {
 	uint32_t tenant; /* tenant being counted; 0 = none yet */
 	uint64_t tenant_bytes;
 	uint64_t tenant_entries;
+	struct tally_buf names; /* struct load_name, in the order of the keys */
+	struct tally_buf keys;
+	uint64_t last_ino; /* the highest in the inode index */
 	/* Entries whose inode number was taken: le16 length and key. */
 	struct tally_buf duplicates;
 	struct tally_buf linked; /* le64 inode numbers of files with links */
@@ -55,10 +74,35 @@ int store_load_begin(
 		store_load_abort(l);
 		return err;
 	}
+	tally_buf_init(&l->names, UINT32_MAX);
+	tally_buf_init(&l->keys, UINT32_MAX);
 	tally_buf_init(&l->duplicates, UINT32_MAX);
 	tally_buf_init(&l->linked, UINT32_MAX);
 	*out = l;
 	return 0;
+}
+
+/* Commit if the transaction is full. l->txn may be NULL after a failure. */
+static int load_checkpoint(struct store_load *l)
+{
+	uint64_t needed;
+	int err;
+
+	if (store_dirty_bytes(l->txn) < LOAD_TXN_BYTES)
+		return 0;
+	err = store_commit(l->txn);
+	l->txn = NULL;
+	if (err)
+		return err;
+	/* Start the writeback now, to shorten the final sync. */
+	(void)sync_file_range(l->store->env->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+	/* The map grows with the store, since address space may be limited.
+	 * The last transaction may rewrite any page. Growing unmaps all pages,
+	 * so it is done in steps. */
+	needed = 2 * store_used_bytes(l->store) + LOAD_MAP_BYTES;
+	if (store_map_bytes(l->store) + STORE_TXN_SOFT_MAX < needed)
+		err = store_grow_map(l->store, needed);
+	return err ? err : store_begin_write(l->store, &l->txn);
 }
 
 static int load_count(struct store_load *l)
@@ -118,14 +162,16 @@ static int load_decode(
 
 /* Check whether a record that has links is another name of this file. */
 static int load_is_link(struct store_load *l, struct tally_bytes names,
-    struct tally_bytes key, struct tally_bytes value, bool *out)
+    struct tally_bytes key, bool *out)
 {
 	const size_t count = entry_names_count(names);
-	struct tally_bytes first, record;
+	struct tally_bytes first, record, value;
 	int err = entry_names_take(&names, &first)
 		      ? store_get(l->txn, STORE_ENTRY, first, &record)
 		      : TALLY_ECORRUPT;
 
+	if (!err)
+		err = store_get(l->txn, STORE_ENTRY, key, &value);
 	*out = !err && count < ENTRY_NAMES_MAX &&
 	       !memcmp(first.p, key.p, ENTRY_KEY_HEAD_LEN) &&
 	       tally_bytes_eq(record, value);
@@ -133,23 +179,26 @@ static int load_is_link(struct store_load *l, struct tally_bytes names,
 }
 
 /* Add an entry to the inode index, or record it as a duplicate. */
-static int load_index(struct store_load *l, struct tally_bytes key,
-    struct tally_bytes value, const struct entry *e)
+static int load_index(struct store_load *l, const struct load_name *e)
 {
+	const struct tally_bytes key = {l->keys.p + e->key_at, e->key_len};
+	const bool is_last = e->ino > l->last_ino;
 	uint8_t buf[ENTRY_INODE_KEY_LEN];
 	struct tally_bytes number = entry_inode_key(buf, e->ino), old;
 	struct tally_buf names = tally_buf(SIZE_MAX);
 	bool is_link = false;
-	int err = store_get(l->txn, STORE_INODE, number, &old);
+	int err = is_last ? TALLY_ENOTFOUND
+			  : store_get(l->txn, STORE_INODE, number, &old);
 
 	if (err == TALLY_ENOTFOUND) {
 		if (e->links)
 			tally_buf_le64(&l->linked, e->ino);
-		return store_put(
-		    l->txn, STORE_INODE, number, key, tally_bytes(NULL, 0));
+		if (!is_last)
+			return store_insert(l->txn, STORE_INODE, number, key);
+		l->last_ino = e->ino;
+		return store_append(l->txn, STORE_INODE, number, key);
 	}
-	if (err ||
-	    (e->links && (err = load_is_link(l, old, key, value, &is_link))))
+	if (err || (e->links && (err = load_is_link(l, old, key, &is_link))))
 		return err;
 	if (!is_link) {
 		tally_buf_le16(&l->duplicates, (uint16_t)key.len);
@@ -162,6 +211,47 @@ static int load_index(struct store_load *l, struct tally_bytes key,
 			      tally_buf_bytes(&names), tally_bytes(NULL, 0));
 	tally_buf_fini(&names);
 	return err;
+}
+
+/* Of several entries with one number, the first in key order retains it. */
+static int compare_names(const void *a, const void *b)
+{
+	const struct load_name *x = a, *y = b;
+
+	if (x->ino != y->ino)
+		return x->ino < y->ino ? -1 : 1;
+	return (x->key_at > y->key_at) - (x->key_at < y->key_at);
+}
+
+/* Move l->names into the inode index, in the order of that index. */
+static int load_flush_names(struct store_load *l)
+{
+	struct load_name *names = (void *)l->names.p;
+	const size_t count = l->names.len / sizeof(*names);
+	int err = 0;
+
+	if (count)
+		qsort(names, count, sizeof(*names), compare_names);
+	for (size_t i = 0; !err && i < count; i++) {
+		err = load_index(l, &names[i]);
+		if (!err)
+			err = load_checkpoint(l);
+	}
+	l->names.len = l->keys.len = 0;
+	return err;
+}
+
+static int load_add_name(
+    struct store_load *l, struct tally_bytes key, const struct entry *e)
+{
+	const struct load_name name = {.ino = e->ino,
+	    .key_at = (uint32_t)l->keys.len,
+	    .key_len = (uint16_t)key.len,
+	    .links = e->links};
+
+	tally_buf_put(&l->names, &name, sizeof(name));
+	tally_buf_put(&l->keys, key.p, key.len);
+	return l->names.err ? l->names.err : l->keys.err;
 }
 
 /* Set the inode number and the number of names in an entry. */
@@ -257,7 +347,7 @@ static int load_node(
 	if (!err)
 		err = store_append(l->txn, STORE_ENTRY, key, value);
 	if (!err && key.p[0] != TALLY_SPACE_EVENTS)
-		err = load_index(l, key, value, &e);
+		err = load_add_name(l, key, &e);
 	if (!err && e.is_blob)
 		err = load_chunks(l, get_be32(key.p + 1), &e);
 	if (err)
@@ -292,16 +382,9 @@ int store_load_put(struct store_load *l, enum store_db db,
 		err = TALLY_ECORRUPT;
 	else
 		err = store_append(l->txn, db, key, value);
-	if (err || store_dirty_bytes(l->txn) < STORE_TXN_SOFT_MAX)
-		return err;
-	err = store_commit(l->txn);
-	l->txn = NULL;
-	/* The map grows with the store, since address space may be limited.
-	 * The last transaction may rewrite any page. */
-	if (!err)
-		err = store_grow_map(
-		    l->store, 2 * store_used_bytes(l->store) + LOAD_MAP_BYTES);
-	return err ? err : store_begin_write(l->store, &l->txn);
+	if (!err && l->names.len + l->keys.len >= LOAD_RUN_BYTES)
+		err = load_flush_names(l);
+	return err ? err : load_checkpoint(l);
 }
 
 void store_load_keep_revision(struct store_load *l)
@@ -315,7 +398,8 @@ void store_load_set_ancestry(
 	l->ancestry = *a;
 }
 
-int store_load_finish(struct store_load *l, const struct store_state *saved,
+/* Complete and commit the store, whose inode index has all entries. */
+static int load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash)
 {
 	struct store_state *st = store_state(l->txn);
@@ -343,8 +427,16 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 		err = store_commit(l->txn);
 		l->txn = NULL;
 	}
+	return err ? err : store_sync(l->store);
+}
+
+int store_load_finish(struct store_load *l, const struct store_state *saved,
+    struct state_hash *out_hash)
+{
+	int err = load_flush_names(l);
+
 	if (!err)
-		err = store_sync(l->store);
+		err = load_finish(l, saved, out_hash);
 	store_load_abort(l);
 	return err;
 }
@@ -355,6 +447,8 @@ void store_load_abort(struct store_load *l)
 		return;
 	store_abort(l->txn);
 	store_close(l->store);
+	tally_buf_fini(&l->names);
+	tally_buf_fini(&l->keys);
 	tally_buf_fini(&l->duplicates);
 	tally_buf_fini(&l->linked);
 	free(l);
