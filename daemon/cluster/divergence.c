@@ -48,8 +48,7 @@ static void hash_record(struct cluster *cl, const struct apply_hash *h)
 	tally_assert(cl->nhashes < CLUSTER_HASHES);
 	to = &cl->hashes[cl->nhashes++];
 	to->index = h->index;
-	for (int i = 0; i < 4; i++)
-		put_le64(to->hash + 8 * i, h->hash.lane[i]);
+	state_hash_encode(&h->hash, to->hash);
 }
 
 static void hash_refresh(struct cluster *cl)
@@ -111,8 +110,8 @@ void cluster_hash_compare(struct cluster *cl, struct peer_entry *e)
 		 * the same index. */
 		if (own->index >= e->hash_index)
 			hash_set(cl, e, own->index,
-			    memcmp(
-				own->hash, m->hashes[i].hash, MSG_HASH_LEN) == 0
+			    memcmp(own->hash, m->hashes[i].hash,
+				MSG_STATE_HASH_LEN) == 0
 				? PEER_HASH_AGREES
 				: PEER_HASH_DIFFERS);
 		return;

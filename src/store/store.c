@@ -147,9 +147,8 @@ void store_state_encode(
 	put_le32(out + 80, s->next_tenant);
 	put_le16(out + 84, (uint16_t)s->log_format);
 	put_le16(out + 86, s->voters);
-	for (int i = 0; i < 4; i++)
-		put_le64(out + 88 + 8 * i, s->hash.lane[i]);
-	put_le64(out + 120, s->idem_bytes);
+	state_hash_encode(&s->hash, out + 88);
+	put_le64(out + 104, s->idem_bytes);
 }
 
 int store_state_decode(struct tally_bytes in, struct store_state *out)
@@ -169,18 +168,17 @@ int store_state_decode(struct tally_bytes in, struct store_state *out)
 	    .change_count = get_le64(p + 56),
 	    .change_bytes = get_le64(p + 64),
 	    .idem_count = get_le64(p + 72),
-	    .idem_bytes = get_le64(p + 120),
+	    .idem_bytes = get_le64(p + 104),
 	    .next_tenant = get_le32(p + 80),
 	    .log_format = get_le16(p + 84),
 	    .voters = p[86],
+	    .hash = state_hash_decode(p + 88),
 	};
-	for (int i = 0; i < 4; i++)
-		out->hash.lane[i] = get_le64(p + 88 + 8 * i);
 	return 0;
 }
 
 /* The "state" record holds the counters and then struct store_integrity. */
-enum { INTEGRITY_LEN = 57 + LINEAGE_EPOCH_LEN }; /* without the scrub's key */
+enum { INTEGRITY_LEN = 41 + LINEAGE_EPOCH_LEN }; /* without the scrub's key */
 
 int store_state_write(struct store_txn *t)
 {
@@ -192,10 +190,9 @@ int store_state_write(struct store_txn *t)
 	put_le64(p, ++t->integrity.commits);
 	put_le64(p + 8, t->integrity.sum);
 	put_le64(p + 16, scrub->sum);
-	for (int i = 0; i < 4; i++)
-		put_le64(p + 24 + 8 * i, scrub->hash.lane[i]);
-	p[56] = (uint8_t)scrub->db;
-	lineage_epoch_encode(&t->integrity.epoch, p + 57);
+	state_hash_encode(&scrub->hash, p + 24);
+	p[40] = (uint8_t)scrub->db;
+	lineage_epoch_encode(&t->integrity.epoch, p + 41);
 	memcpy(p + INTEGRITY_LEN, scrub->key, scrub->key_len);
 	return store_meta_put(t->txn, t->env->meta, "state",
 	    tally_bytes(raw, STORE_STATE_LEN + INTEGRITY_LEN + scrub->key_len));
@@ -210,8 +207,8 @@ int store_state_parse(struct tally_bytes raw, struct store_state *state,
 	out->commits = rd_le64(&r);
 	out->sum = rd_le64(&r);
 	out->scrub.sum = rd_le64(&r);
-	for (int i = 0; i < 4; i++)
-		out->scrub.hash.lane[i] = rd_le64(&r);
+	out->scrub.hash.lane[0] = rd_le64(&r);
+	out->scrub.hash.lane[1] = rd_le64(&r);
 	out->scrub.db = rd_u8(&r);
 	out->epoch = lineage_epoch_decode(&r);
 	if (r.bad || r.left > STORE_KEY_MAX)

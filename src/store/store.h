@@ -82,7 +82,7 @@ struct store_state {
  * has the newest, which its first entry then stores on every member. */
 uint32_t store_log_format(const struct store_state *s);
 
-enum { STORE_STATE_LEN = 128 }; /* encoded, see doc/dev/FORMAT.md */
+enum { STORE_STATE_LEN = 112 }; /* encoded, see doc/dev/FORMAT.md */
 void store_state_encode(
     const struct store_state *s, uint8_t out[STORE_STATE_LEN]);
 int store_state_decode(struct tally_bytes in, struct store_state *out);

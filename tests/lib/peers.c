@@ -284,7 +284,7 @@ void peers_hash(int i, uint64_t index, uint64_t hash)
 	struct apply *a = &peers[i].apply;
 
 	pthread_mutex_lock(&a->lock);
-	a->hashes[0] = (struct apply_hash){index, {{hash, 1, 2, 3}}};
+	a->hashes[0] = (struct apply_hash){index, {{hash, 1}}};
 	a->nhashes = 1;
 	pthread_mutex_unlock(&a->lock);
 }

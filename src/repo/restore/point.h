@@ -35,7 +35,8 @@ struct recovery_point {
 	/* Something that was passed over in choosing it; or "". */
 	struct tally_errmsg warning;
 	struct repo *repo, *outer_repo; /* optional; closed after the point */
-	/* The counters, and the hash of the records that scan delivers. */
+	/* The counters, and the hash of the records that scan delivers. A
+	 * backup of 0.13.0 has that hash only after a complete scan. */
 	struct store_state state;
 	/* Its cluster with its revision, and that cluster's ancestors. */
 	struct store_ancestry ancestry;

@@ -119,6 +119,19 @@ int key_ranges_since(
 	return 0;
 }
 
+static int on_any_change(const struct fsm_change *c, void *arg)
+{
+	(void)arg;
+	return c->space == TALLY_SPACE_CACHE ? 0 : TALLY_EEXIST;
+}
+
+bool changes_none_since(struct store_txn *txn, uint64_t revision)
+{
+	uint64_t oldest;
+
+	return !query_changes(txn, revision, &oldest, on_any_change, NULL);
+}
+
 int changes_purged_ns(struct store_txn *txn, tally_nsec *out)
 {
 	struct history_window history;

@@ -28,6 +28,10 @@ int key_ranges_since(struct store_txn *txn, uint64_t revision,
     struct key_ranges *out) TALLY_MUST_CHECK;
 void key_ranges_fini(struct key_ranges *k);
 
+/* Report whether the feed reaches back to revision, and shows no later change
+ * outside the cache. */
+bool changes_none_since(struct store_txn *txn, uint64_t revision);
+
 /* Get the state clock at the last purge of any tenant's history, or 0. */
 int changes_purged_ns(struct store_txn *txn, tally_nsec *out) TALLY_MUST_CHECK;
 

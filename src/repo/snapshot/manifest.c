@@ -100,10 +100,18 @@ bool manifest_is_of(const struct manifest *m, const uint8_t *cluster)
 	       memcmp(m->timeline.cluster, cluster, STORE_CLUSTER_ID_LEN) == 0;
 }
 
+void manifest_put_state_hash(const struct manifest *m, struct json_writer *w)
+{
+	uint8_t hash[STATE_HASH_LEN];
+
+	state_hash_encode(&m->state.hash, hash);
+	json_hex(w, "state_hash",
+	    m->is_old ? tally_bytes(m->old_hash, sizeof(m->old_hash))
+		      : tally_bytes(hash, sizeof(hash)));
+}
+
 void manifest_put_json(const struct manifest *m, struct json_writer *w)
 {
-	char hash[STATE_HASH_HEX_LEN];
-
 	json_str(w, "id", m->id);
 	json_str(w, "label", m->label);
 	json_str(w, "state", backup_state_name(m));
@@ -133,8 +141,7 @@ void manifest_put_json(const struct manifest *m, struct json_writer *w)
 		    w, "data_hash", tally_bytes(m->data_hash, BACKUP_HASH_LEN));
 		json_hex(w, "sha256", tally_bytes(m->sha256, BACKUP_HASH_LEN));
 	}
-	state_hash_hex(&m->state.hash, hash);
-	json_str(w, "state_hash", hash);
+	manifest_put_state_hash(m, w);
 	json_str(w, "cluster_id", repo_cluster_hex(m->timeline.cluster).s);
 	if (m->ancestry.count) {
 		json_str(w, "parent_cluster_id",
@@ -257,6 +264,24 @@ static void decode_old_ancestry(
 		    STORE_BRANCH_LAST);
 }
 
+/* The counters of 0.13.0 differ in the length of the hash. */
+static int decode_old_state(struct tally_bytes in, struct manifest *m)
+{
+	enum {
+		AT_HASH = 88,
+		AT_REST = AT_HASH + BACKUP_HASH_LEN,
+		REST_LEN = 8
+	};
+	uint8_t state[STORE_STATE_LEN] = {0};
+
+	if (in.len != AT_REST + REST_LEN)
+		return TALLY_ECORRUPT;
+	memcpy(state, in.p, AT_HASH);
+	memcpy(m->old_hash, in.p + AT_HASH, BACKUP_HASH_LEN);
+	memcpy(state + AT_HASH + STATE_HASH_LEN, in.p + AT_REST, REST_LEN);
+	return store_state_decode(tally_bytes(state, sizeof(state)), &m->state);
+}
+
 int manifest_decode(
     struct tally_bytes bytes, struct manifest *m, struct tally_bytes *out_known)
 {
@@ -283,13 +308,14 @@ int manifest_decode(
 	/* The last string must be terminated. */
 	if (out_known->len && out_known->p[out_known->len - 1])
 		return TALLY_ECORRUPT;
-	if (!has_valid_names(m) || store_state_decode(state, &m->state))
+	if (!has_valid_names(m))
 		return TALLY_ECORRUPT;
-	if (m->is_old)
+	if (m->is_old) {
 		decode_old_ancestry(ancestry, &m->ancestry);
-	else
-		store_ancestry_decode(ancestry, &m->ancestry);
-	return 0;
+		return decode_old_state(state, m);
+	}
+	store_ancestry_decode(ancestry, &m->ancestry);
+	return store_state_decode(state, &m->state);
 }
 
 /* --- reading and deleting */

@@ -64,7 +64,10 @@ struct manifest {
 	/* Otherwise the manifest could not be read, and only id and is_base
 	 * are set, and an unauthenticated timeline, which may be zero. */
 	bool is_trusted;
-	bool is_old;     /* written by 0.13.0 or earlier */
+	bool is_old; /* written by 0.13.0 or earlier */
+	/* If so, its state hash, as FORMAT.md defines it for that release.
+	 * state.hash is then zero. */
+	uint8_t old_hash[BACKUP_HASH_LEN];
 	uint32_t branch; /* of its timeline */
 	/* It is unreadable only because the reader has a key,
 	 * and it has none. */
@@ -102,6 +105,8 @@ bool manifest_is_of(const struct manifest *m, const uint8_t *cluster);
 /* Fail with the reason unless m is trusted. */
 int manifest_check_trusted(
     const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Add the member state_hash to the open JSON object. */
+void manifest_put_state_hash(const struct manifest *m, struct json_writer *w);
 /* Add the members that doc/dev/FORMAT.md describes to the open JSON object. */
 void manifest_put_json(const struct manifest *m, struct json_writer *w);
 

@@ -5,6 +5,7 @@
 #include "repo/snapshot/snapshot.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -79,6 +80,58 @@ int snapshot_get_chunk(struct repo *r, const struct manifest *m,
 	return err ? tally_fail(msg, err, "%s", why.text) : TALLY_ECORRUPT;
 }
 
+static int hash_differs(
+    const struct recovery_point *p, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_ECORRUPT,
+	    "%s is corrupt: its records do not match its state hash", p->name);
+}
+
+/* --- backups of 0.13.0 */
+
+struct old_scan {
+	recovery_record_fn fn;
+	void *arg;
+	uint8_t old_hash[BACKUP_HASH_LEN];
+	struct state_hash hash;
+};
+
+static int on_old_record(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct old_scan *s = arg;
+	uint8_t head[5] = {(uint8_t)db}, hash[BACKUP_HASH_LEN];
+	crypto_generichash_state st;
+
+	put_le32(head + 1, (uint32_t)key.len);
+	(void)crypto_generichash_init(&st, NULL, 0, sizeof(hash));
+	(void)crypto_generichash_update(&st, head, sizeof(head));
+	(void)crypto_generichash_update(&st, key.p, key.len);
+	(void)crypto_generichash_update(&st, value.p, value.len);
+	(void)crypto_generichash_final(&st, hash, sizeof(hash));
+	for (size_t at = 0; at < sizeof(hash); at += 8)
+		put_le64(s->old_hash + at,
+		    get_le64(s->old_hash + at) + get_le64(hash + at));
+	state_hash_add(&s->hash, db, key, value);
+	return s->fn(db, key, value, s->arg);
+}
+
+/* Check the records against the old hash, and compute the current one. */
+static int old_point_scan(struct recovery_point *point, recovery_record_fn fn,
+    void *arg, struct tally_errmsg *msg)
+{
+	struct snapshot_point *p = (struct snapshot_point *)point;
+	struct old_scan s = {.fn = fn, .arg = arg};
+	const int err = snapshot_scan(p->repo, &p->m, on_old_record, &s, msg);
+
+	if (err)
+		return err;
+	if (memcmp(s.old_hash, p->m.old_hash, sizeof(s.old_hash)) != 0)
+		return hash_differs(point, msg);
+	point->state.hash = s.hash;
+	return 0;
+}
+
 /* --- the recovery point */
 
 static int point_scan(struct recovery_point *point, recovery_record_fn fn,
@@ -144,7 +197,7 @@ int snapshot_point_open(struct repo *r, const struct manifest *m,
 		.time_ns = m->created_ns,
 		.state = m->state,
 		.ancestry = m->ancestry,
-		.scan = point_scan,
+		.scan = m->is_old ? old_point_scan : point_scan,
 		.get_chunk = point_get_chunk,
 		.close = point_close};
 	(void)snprintf(p->point.name, sizeof(p->point.name), "%s", m->id);
@@ -181,9 +234,7 @@ static int check_records(
 	tally_buf_init(&c->hashes, SIZE_MAX);
 	err = p->scan(p, on_record, c, msg);
 	if (!err && !state_hash_eq(&c->hash, &p->state.hash))
-		return tally_fail(msg, TALLY_ECORRUPT,
-		    "%s is corrupt: its records do not match its state hash",
-		    p->name);
+		return hash_differs(p, msg);
 	return err ? err : repo_buf_error(&c->hashes, msg);
 }
 

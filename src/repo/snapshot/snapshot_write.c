@@ -260,6 +260,14 @@ static void count(struct store_state *st, enum store_db db,
 			     : st->bytes - key.len - value.len;
 }
 
+/* Compare what count() maintains. */
+static bool has_same_totals(
+    const struct store_state *a, const struct store_state *b)
+{
+	return state_hash_eq(&a->hash, &b->hash) && a->entries == b->entries &&
+	       a->bytes == b->bytes;
+}
+
 /* Pass the parent's record, which is replaced or deleted unless is_retained. */
 static int pass_old(struct writing *w, bool is_retained)
 {
@@ -370,7 +378,7 @@ static int diff(struct writing *w, const struct manifest *parent,
 	if (!err)
 		err = record_filter_finish(&w->filter, w->msg);
 	if (!err && !w->order->tenant &&
-	    !state_hash_eq(&w->m.state.hash, &w->expected.hash))
+	    !has_same_totals(&w->m.state, &w->expected))
 		err = TALLY_ESTALE;
 	return err ? err : flush_page(w);
 }
@@ -500,7 +508,10 @@ static bool can_repeat(const struct writing *w, const struct catalog *c,
 	for (const struct manifest *m = parent; m < c->items + c->count; m++)
 		if (m->status == BACKUP_CORRUPT)
 			return false;
-	return state_hash_eq(&parent->state.hash, &w->expected.hash);
+	/* A writer could choose records that cancel the changes of others in
+	 * the hash, but cannot keep them out of the feed. */
+	return has_same_totals(&parent->state, &w->expected) &&
+	       changes_none_since(w->txn, parent->state.revision);
 }
 
 /* Report whether a nightly listing of m's chunks would exceed the traffic that

@@ -43,7 +43,6 @@ static struct tally_bytes summarize(
 {
 	struct tally_buf out = {
 	    .p = buf, .cap = SUMMARY_MAX, .limit = SUMMARY_MAX};
-	char hash[STATE_HASH_HEX_LEN];
 	struct json_writer w;
 
 	json_begin(&w, &out);
@@ -51,13 +50,12 @@ static struct tally_bytes summarize(
 	json_str(&w, "cluster_id", repo_cluster_hex(m->timeline.cluster).s);
 	json_bool(&w, "encrypted", timeline_is_sealed(&m->timeline));
 	if (!timeline_is_sealed(&m->timeline)) {
-		state_hash_hex(&m->state.hash, hash);
 		json_str(&w, "label", m->label);
 		json_str(&w, "tenant", *m->tenant ? m->tenant : NULL);
 		json_time(&w, "created", m->created_ns);
 		json_u64(&w, "revision", m->state.revision);
 		json_u64(&w, "entries", m->state.entries);
-		json_str(&w, "state_hash", hash);
+		manifest_put_state_hash(m, &w);
 	}
 	(void)json_finish_line(&w);
 	return tally_buf_bytes(&out);

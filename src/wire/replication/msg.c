@@ -171,7 +171,7 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 	tally_buf_u8(out, (uint8_t)m->nhashes);
 	for (uint32_t i = 0; i < m->nhashes; i++) {
 		tally_buf_le64(out, m->hashes[i].index);
-		tally_buf_put(out, m->hashes[i].hash, MSG_HASH_LEN);
+		tally_buf_put(out, m->hashes[i].hash, MSG_STATE_HASH_LEN);
 	}
 	tally_buf_u8(out, (uint8_t)m->nlags);
 	for (uint32_t i = 0; i < m->nlags; i++) {
@@ -240,7 +240,7 @@ static void msg_status_lists(struct tally_reader *r, struct msg_status *m)
 		r->bad = true;
 	for (uint32_t i = 0; !r->bad && i < m->nhashes; i++) {
 		m->hashes[i].index = rd_le64(r);
-		msg_get_raw(r, m->hashes[i].hash, MSG_HASH_LEN);
+		msg_get_raw(r, m->hashes[i].hash, MSG_STATE_HASH_LEN);
 	}
 	m->nlags = rd_u8(r);
 	if (m->nlags > MSG_MEMBERS_MAX)

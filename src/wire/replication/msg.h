@@ -55,6 +55,7 @@ enum {
 	MSG_TEXT_MAX = 511,
 	MSG_MEMBERS_MAX = 64,
 	MSG_HASHES_MAX = 8,
+	MSG_STATE_HASH_LEN = 16,
 	MSG_HASH_LEN = 32,
 	MSG_CLUSTER_LEN = 16,
 	MSG_PROGRAM_MAX = 31,      /* bytes of a program's version */
@@ -75,7 +76,7 @@ bool msg_name_is_valid(const char *name);
 /* The state hash after the entry at index was executed. */
 struct msg_hash {
 	uint64_t index;
-	uint8_t hash[MSG_HASH_LEN];
+	uint8_t hash[MSG_STATE_HASH_LEN];
 };
 
 /* A member's address, with the start stamp at which it advertised it. */

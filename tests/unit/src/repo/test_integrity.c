@@ -332,6 +332,21 @@ START_TEST(the_golden_repositories_can_be_restored)
 }
 END_TEST
 
+START_TEST(an_old_backup_is_checked_against_its_own_hash)
+{
+	struct catalog c = {NULL, 0};
+
+	extract(TEST_DATA, "backup-0.12.0-plain.tar");
+	OK(catalog_load(one->repo, &c, &fix.msg));
+	ck_assert(c.items->is_old);
+	OK(snapshot_verify(one->repo, c.items, &fix.msg));
+	c.items->old_hash[BACKUP_HASH_LEN - 1] ^= 1;
+	FAILS(snapshot_verify(one->repo, c.items, &fix.msg), TALLY_ECORRUPT);
+	SAYS("state hash");
+	catalog_fini(&c);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {every_change_to_an_object_is_detected,
@@ -341,7 +356,8 @@ int main(void)
 	    a_key_accepts_plaintext_only_on_request,
 	    a_new_key_begins_a_timeline_and_the_old_one_remains,
 	    the_data_file_of_a_delta_is_a_complete_repository,
-	    the_golden_repositories_can_be_restored};
+	    the_golden_repositories_can_be_restored,
+	    an_old_backup_is_checked_against_its_own_hash};
 
 	return RUN_TESTS_WITHIN("repo_integrity", fix_open, fix_close, tests);
 }

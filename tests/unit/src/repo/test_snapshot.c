@@ -255,7 +255,7 @@ START_TEST(a_corrupt_store_is_not_backed_up)
 	fix_set(one, "a", "1");
 	fix_backup(one);
 	OK(store_begin_write(one->f.store, &t));
-	store_state(t)->hash.lane[2] ^= 1;
+	store_state(t)->hash.lane[1] ^= 1;
 	OK(store_commit(t));
 	for (size_t layers = 1; layers <= 2; layers++) {
 		FAILS(fix_try_take(one,
@@ -264,6 +264,24 @@ START_TEST(a_corrupt_store_is_not_backed_up)
 		SAYS("state hash");
 	}
 	ck_assert_uint_eq(fix_count("manifest", NULL), 1);
+}
+END_TEST
+
+/* A writer could bring about the earlier hash by its choice of records. */
+START_TEST(an_equal_hash_does_not_hide_a_change)
+{
+	const struct snapshot_order order = {.may_repeat = true};
+	struct store_txn *t;
+	struct manifest first, m;
+
+	fix_set(one, "a", "1");
+	first = fix_backup(one);
+	fix_set(one, "a", "2");
+	OK(store_begin_write(one->f.store, &t));
+	store_state(t)->hash = first.state.hash;
+	OK(store_commit(t));
+	/* It reads the records, and notices that this hash is not theirs. */
+	FAILS(fix_try_take(one, order, &m), TALLY_ECORRUPT);
 }
 END_TEST
 
@@ -306,7 +324,8 @@ int main(void)
 	    a_backup_is_the_state_of_its_transaction,
 	    the_cache_and_sessions_are_omitted,
 	    a_backup_of_a_tenant_equals_a_filtered_restore,
-	    a_corrupt_store_is_not_backed_up, invalid_orders_are_refused};
+	    a_corrupt_store_is_not_backed_up,
+	    an_equal_hash_does_not_hide_a_change, invalid_orders_are_refused};
 
 	return RUN_TESTS_WITHIN("repo_snapshot", fix_open, fix_close, tests);
 }

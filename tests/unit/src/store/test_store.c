@@ -160,17 +160,17 @@ START_TEST(a_state_block_is_as_documented)
 	    .idem_count = 0x8182838485868788,
 	    .idem_bytes = 0x9192939495969798,
 	    .next_tenant = 0xa1a2a3a4,
-	    .hash = {{1, 2, 3, 0xc1c2c3c4c5c6c7c8}}};
+	    .hash = {{1, 0xc1c2c3c4c5c6c7c8}}};
 	uint8_t raw[STORE_STATE_LEN], again[STORE_STATE_LEN];
 	struct store_state d;
 
 	store_state_encode(&st, raw);
 	run_golden("state-1.bin", raw, sizeof(raw));
-	ck_assert_int_eq(store_state_decode(tally_bytes(raw, 128), &d), 0);
+	ck_assert_int_eq(store_state_decode(tally_bytes(raw, 112), &d), 0);
 	store_state_encode(&d, again);
 	ck_assert_mem_eq(raw, again, sizeof(raw));
 	ck_assert_int_eq(
-	    store_state_decode(tally_bytes(raw, 127), &d), TALLY_ECORRUPT);
+	    store_state_decode(tally_bytes(raw, 111), &d), TALLY_ECORRUPT);
 	ck_assert_int_eq(
 	    store_state_decode(tally_bytes(raw, 0), &d), TALLY_ECORRUPT);
 }
@@ -224,7 +224,7 @@ START_TEST(the_hash_does_not_depend_on_order)
 	store_abort(t);
 	state_hash_hex(&h, hex);
 	ck_assert_uint_eq(strlen(hex), STATE_HASH_HEX_LEN - 1);
-	ck_assert_uint_eq(strspn(hex, "0123456789abcdef"), 64);
+	ck_assert_uint_eq(strspn(hex, "0123456789abcdef"), 32);
 }
 END_TEST
 

@@ -77,9 +77,9 @@ static struct msg_status a_status(void)
 	};
 
 	m.hashes[0].index = 0x21;
-	memset(m.hashes[0].hash, 0xa0, MSG_HASH_LEN);
+	memset(m.hashes[0].hash, 0xa0, MSG_STATE_HASH_LEN);
 	m.hashes[1].index = 0x22;
-	memset(m.hashes[1].hash, 0xa1, MSG_HASH_LEN);
+	memset(m.hashes[1].hash, 0xa1, MSG_STATE_HASH_LEN);
 	m.lags[0] = (struct msg_lag){0x31, 0x32, 0x33, true};
 	m.places[0] = (struct msg_place){0x35, 0x36, "b:2"};
 	m.places[1] = (struct msg_place){0x37, 0x38, "[::1]:3"};
@@ -344,7 +344,8 @@ START_TEST(a_status_reads_back)
 	ck_assert_str_eq(out.version, m.version);
 	ck_assert_uint_eq(out.nhashes, 2);
 	ck_assert_uint_eq(out.hashes[1].index, 0x22);
-	ck_assert_mem_eq(out.hashes[1].hash, m.hashes[1].hash, MSG_HASH_LEN);
+	ck_assert_mem_eq(
+	    out.hashes[1].hash, m.hashes[1].hash, MSG_STATE_HASH_LEN);
 	ck_assert_uint_eq(out.nlags, 1);
 	ck_assert_uint_eq(out.lags[0].id, 0x31);
 	ck_assert_uint_eq(out.lags[0].match_index, 0x32);
