@@ -6,14 +6,14 @@
 
 #include <poll.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
-
-#include "base/backoff.h"
 
 enum {
 	JOB_QUIET_MS = 2000, /* progress is shown after this time */
 	JOB_POLL_MS = 10,
 	JOB_POLL_MAX_MS = 500,
+	JOB_POLL_SHARE = 16, /* a pause is this part of the time so far */
 };
 
 bool cli_state_is(struct cli *c, const char *state)
@@ -23,12 +23,13 @@ bool cli_state_is(struct cli *c, const char *state)
 
 int cli_poll(struct cli *c, const char *done, const char *total)
 {
-	tally_msec show_at = tally_clock_mono_ms() + JOB_QUIET_MS;
-	struct tally_backoff backoff = {
-	    .first_ms = JOB_POLL_MS, .max_ms = JOB_POLL_MAX_MS};
+	const tally_msec start_ms = tally_clock_mono_ms();
+	const tally_msec show_at = start_ms + JOB_QUIET_MS;
 	int status;
 
 	while (!(status = cli_send(c, NULL)) && cli_state_is(c, "running")) {
+		const tally_msec pause_ms =
+		    (tally_clock_mono_ms() - start_ms) / JOB_POLL_SHARE;
 		bool shows =
 		    isatty(STDERR_FILENO) && tally_clock_mono_ms() >= show_at;
 
@@ -38,7 +39,8 @@ int cli_poll(struct cli *c, const char *done, const char *total)
 			(void)fprintf(stderr, "%s: %s of %s\033[K\r",
 			    c->cmd->name, cli_field(cli_json(c), done),
 			    cli_field(cli_json(c), total));
-		(void)poll(NULL, 0, (int)tally_backoff_next(&backoff, 0));
+		(void)poll(NULL, 0,
+		    (int)MIN(MAX(pause_ms, JOB_POLL_MS), JOB_POLL_MAX_MS));
 	}
 	if (isatty(STDERR_FILENO) && tally_clock_mono_ms() >= show_at)
 		(void)fputs("\033[K", stderr);
