@@ -17,7 +17,8 @@ enum {
 	FS_BLOCK = 4096,       /* unit of statfs(2) */
 	FS_IO_BLOCK = 1 << 20, /* st_blksize, so tools write a value at once */
 	/* That of a larger file that is read through the page cache. Python,
-	 * for example, reads st_blksize bytes after every seek. */
+	 * for example, reads st_blksize bytes after every seek. Also that of a
+	 * value that fits into it, while it has no writer. */
 	FS_READ_BLOCK = 16 << 10,
 	FS_DIRECT_BLOCK = 64 << 10, /* likewise if each call may be a request */
 	/* How long the kernel may cache attributes that the change feed

@@ -28,6 +28,7 @@
 #include "fs/core/dir.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/fuse/read_order.h"
+#include "fs/kv/value.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
@@ -84,6 +85,16 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	return 0;
 }
 
+/* Return true if the kernel may have cached an st_blksize that is meant for
+ * readers, with which h would store a value in pieces. */
+static bool needs_block_size(const struct handle *h)
+{
+	/* After these flags, the kernel has no earlier attributes. */
+	if (!handle_is_writable(h) || h->flags & (O_CREAT | O_TRUNC))
+		return false;
+	return h->inode->ops == &value_ops;
+}
+
 static void describe(
     struct ops_call *o, struct handle *h, struct fuse_file_info *fi)
 {
@@ -92,6 +103,8 @@ static void describe(
 		kernel_attr_after_write(o->fs, h->inode);
 		ops_refresh_siblings(o, h->inode, h->view);
 	}
+	if (needs_block_size(h))
+		(void)kernel_attr_recall(o->fs, h->inode);
 	kernel_attr_wait(&o->c, h->inode);
 	fi->fh = supervisor_number(h);
 	fi->direct_io = !h->uses_pages;

@@ -285,7 +285,8 @@ static int value_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
 	struct tally_attr attr;
-	bool may_cache = !c->view, has_writer;
+	bool may_cache = !c->view;
+	uint64_t writer_views;
 	int err = entry_get_attr(fs, c, n, &attr);
 
 	if (err)
@@ -304,13 +305,18 @@ static int value_getattr(
 			attr.mtime_ns = h->snapshot->attr.mtime_ns;
 		}
 	}
-	has_writer = handle_writer_views(n) & inode_view_bit(c->view);
+	writer_views = handle_writer_views(n);
 	inode_unlock(n);
-	if (has_writer && truncation_is_in_effect(fs, n)) {
+	if (writer_views & inode_view_bit(c->view) &&
+	    truncation_is_in_effect(fs, n)) {
 		attr.size = 0;
 		may_cache = false;
 	}
 	entry_stat(fs, n, &attr, may_cache, out);
+	/* The kernel faults in a reader's whole buffer, and cat(1) allocates
+	 * one of this size for each file. */
+	if (!writer_views && attr.size < FS_READ_BLOCK)
+		out->st.st_blksize = FS_READ_BLOCK;
 	return 0;
 }
 

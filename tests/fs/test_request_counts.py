@@ -3,6 +3,8 @@
 counts show a regression that times would hide."""
 import errno
 import os
+import subprocess
+import sys
 import time
 
 import pytest
@@ -46,6 +48,42 @@ def test_requests_of_a_command(mount, command, limit):
 
     # While the machine stalls, the mount may suspend its caching.
     assert min(requests_per_run() for _ in range(3)) <= limit
+
+
+def test_page_faults_of_cat(mount):
+    def faults(count):
+        child = subprocess.Popen(["cat", *[path] * count], stdout=subprocess.DEVNULL)
+        _, child.returncode, usage = os.wait4(child.pid, 0)
+        assert child.returncode == 0
+        return usage.ru_minflt
+
+    path = mount.path / "keys/small"
+    mount.node.tally("set", "small", "x")
+    # Its buffer has at least 32 pages, or twice that in later versions.
+    assert faults(101) - faults(1) <= 100 * 70
+
+
+PYTHON = f"{sys.executable} -c 'import sys; f = open(*sys.argv[1:]); f.writelines(sys.stdin)'"
+
+
+@pytest.mark.parametrize("command", [
+    "cat large >$0", "cat large >>$0", "cat large 1<>$0", "cp large $0",
+    "exec 3<$0; cat large >>/dev/fd/3", f"{PYTHON} $0 w <large", f"{PYTHON} $0 a <large",
+    f"{PYTHON} $0 r+ <large"])
+def test_a_value_is_written_in_one_change(mount, sandbox, command):
+    large = "line\n" * 180_000
+    sandbox.write("large", large, 0o644)
+    path = mount.wait_until_caching().path / "keys/whole"
+    needs_file = "r+" in command or "3<" in command
+    for old in ["small", ""] if needs_file else [None, "small", ""]:
+        path.unlink(missing_ok=True)
+        if old is not None:
+            mount.node.tally("set", "whole", old)
+            mount.catch_up()
+            assert path.stat().st_blksize < len(large)
+        run("sh", "-ec", command, path, cwd=sandbox.dir)
+        assert path.read_text().endswith(large)
+        assert int(os.getxattr(path, "user.tally.version")) == (1 if old is None else 2), old
 
 
 FILES = 96
