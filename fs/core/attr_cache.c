@@ -12,8 +12,6 @@
 #include "fs/core/kernel_attr.h"
 #include "fs/util/invalidation_map.h"
 
-/* A directory is being filled after this many changes, until such a pause. */
-enum { FILLING_CHANGES = 16, FILLING_PAUSE_MS = 20 };
 /* The kernel rounds a timeout up by as much as two ticks. */
 enum { EXPIRY_MARGIN_MS = 50 };
 static const uint32_t file_types[] = {
@@ -398,8 +396,6 @@ void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns)
 	if (revision > dir->attr.own_revision) {
 		dir->attr.own_revision = revision;
 		dir->attr.own_ns = ns;
-		dir->attr.own_ms = tally_clock_mono_ms();
-		dir->attr.own_changes++;
 	}
 	inode_unlock(dir);
 }
@@ -415,15 +411,12 @@ bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name)
 {
 	struct caller_seen empty;
 	struct remote_at at;
-	bool is_filling;
 
 	inode_lock(dir);
 	empty = dir->attr.empty;
-	is_filling =
-	    dir->attr.own_changes >= FILLING_CHANGES &&
-	    tally_clock_mono_ms() - dir->attr.own_ms <= FILLING_PAUSE_MS;
 	inode_unlock(dir);
-	return is_filling && is_watched(fs, dir) &&
+	return empty.revision && is_watched(fs, dir) &&
+	       invalidator_is_current(fs->invalidators[dir->space]) &&
 	       !attr_cache_address(fs, dir, name, &at) &&
 	       invalidation_map_is_valid(
 		   fs->cache[dir->space], tally_bytes_str(at.path), &empty, 0);

@@ -51,9 +51,9 @@ void attr_cache_record_change(struct fs *fs, const struct caller *c,
 void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns);
 /* Record that this mount has created dir, with the response "seen". */
 void attr_cache_set_empty(struct inode *dir, const struct caller_seen *seen);
-/* Return true if this mount is filling a directory that it created, and the
- * feed has reported nothing about name since. This saves a request for each new
- * file. Otherwise a missing name is never cached. */
+/* Return true if this mount created dir, and the feed is current and has
+ * reported nothing about name since. This saves a request for each new file.
+ * Otherwise a missing name is never cached. */
 bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name);
 /* Return the revision that a read of n, or of name in it, must reflect. */
 uint64_t attr_cache_min_revision(

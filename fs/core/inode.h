@@ -84,8 +84,6 @@ struct inode_attr {
 	uint64_t own_revision; /* last own change to a name in this directory */
 	int64_t own_ns;        /* and its time */
 	struct caller_seen empty; /* when this mount created this directory */
-	unsigned own_changes;     /* of names in it */
-	tally_msec own_ms;        /* when it made the last of those */
 	bool is_replacing;        /* a new generation is this inode's own */
 	uint64_t generation_revision; /* the first seen of last's generation */
 	uint64_t kept_size; /* the last of its generation, if superseded */

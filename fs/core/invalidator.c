@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
@@ -33,6 +34,7 @@ enum {
 	PROGRESS_MAX_MS = 10000,
 	LATE_MS = 900,
 	QUIET_MS = PROGRESS_MS + LATE_MS,
+	CURRENT_MS = 20, /* a longer silence may be an outage */
 	/* So many changes in a second make an unused mount dormant. */
 	BUSY_CHANGES = 100,
 	UNUSED_MS = 1000,
@@ -56,6 +58,8 @@ struct invalidator {
 	pthread_mutex_t deferral_lock; /* serializes defer() */
 	_Atomic uint64_t barriers;     /* since the last request */
 	_Atomic uint64_t deferred;     /* the revision to wait for; 0 = none */
+	_Atomic int waiting_fd;        /* see struct tally_request */
+	_Atomic tally_msec current_ms; /* when it last caught up; 0 = behind */
 
 	/* The rest belongs to the thread. */
 	struct tally_buf input;  /* the start of an incomplete event */
@@ -306,6 +310,9 @@ int invalidator_apply(struct invalidator *f, const struct tally_event *e)
 	if (e->kind == TALLY_EVENT_LOST)
 		return TALLY_ERANGE;
 	f->revision = e->revision;
+	f->current_ms = e->kind == TALLY_EVENT_PROGRESS && e->revision >= e->ino
+			    ? tally_clock_mono_ms()
+			    : 0;
 	if (e->kind == TALLY_EVENT_PROGRESS)
 		apply_progress(f, e);
 	else if (e->kind == TALLY_EVENT_BELOW)
@@ -436,6 +443,7 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 		remote_target_u64(&target, "from", f->position);
 	tally_buf_reset(&f->input);
 	f->feed = (struct remote_feed){.quiet_ms = first_event_ms(f),
+	    .waiting_fd = &f->waiting_fd,
 	    .on_part = on_input,
 	    .interrupted = on_is_interrupted,
 	    .arg = f};
@@ -536,6 +544,7 @@ struct invalidator *invalidator_new(struct fs *fs, enum inode_space space)
 	f->fs = fs;
 	f->space = space;
 	f->map = fs->cache[space];
+	f->waiting_fd = -1;
 	(void)pthread_mutex_init(&f->deferral_lock, NULL);
 	f->backoff = (struct tally_backoff){
 	    .first_ms = BACKOFF_MIN_MS, .max_ms = BACKOFF_MAX_MS};
@@ -617,6 +626,17 @@ bool invalidator_may_lend(struct invalidator *f)
 {
 	f->barriers = 0;
 	return !f->deferred;
+}
+
+bool invalidator_is_current(struct invalidator *f)
+{
+	struct pollfd input = {.fd = f->waiting_fd, .events = POLLIN};
+
+	if (input.fd < 0 || poll(&input, 1, 0) != 0)
+		return false;
+	/* If the thread has just taken the input, it must be waiting again. */
+	return f->waiting_fd == input.fd &&
+	       tally_clock_mono_ms() - f->current_ms <= CURRENT_MS;
 }
 
 bool invalidator_wait(

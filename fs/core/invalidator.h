@@ -7,8 +7,8 @@
  * It cannot recall names. That needs the directory's lock, which a request in
  * progress may hold, so a killed worker could never exit and be replaced. The
  * kernel therefore caches no names, and the mount answers lookups from its own
- * cache. Missing names are never cached. While the feed is disconnected,
- * nothing is.
+ * cache. Missing names are not cached, but see attr_cache_is_absent(). While
+ * the feed is disconnected, nothing is.
  *
  * The kernel would retain a removed name that is never looked up again, and so
  * its inode here, until memory is short. Removed inodes are therefore pruned.
@@ -59,6 +59,11 @@ void invalidator_wake(struct invalidator *f);
  * not, because a barrier has been deferred. */
 bool invalidator_may_lend(struct invalidator *f);
 
+/* Return true if the node has just reported that the feed is complete, and all
+ * that has arrived since has been applied. A node sends a change before it
+ * acknowledges it, so the map then lacks only what is still in the network.
+ * Does not block. Any thread. */
+bool invalidator_is_current(struct invalidator *f);
 /* Wait until the feed has been applied up to revision. Returns false if it is
  * too slow or disconnects, or if c is interrupted. Any thread. */
 bool invalidator_wait(

@@ -768,6 +768,7 @@ struct stream {
 	struct remote *r;
 	struct tally_response response;
 	const uint64_t *reported; /* see remote_follow(); may be NULL */
+	_Atomic int *waiting_fd;  /* likewise */
 	uint64_t rollbacks;
 	int (*on_part)(struct tally_bytes part, void *arg);
 	void *arg;
@@ -799,6 +800,7 @@ static int run_stream(struct stream *s, struct caller *c, const char *target,
 	    .caller = user,
 	    .deadline_ms = *quiet_ms,
 	    .quiet_ms = quiet_ms,
+	    .waiting_fd = s->waiting_fd,
 	    .headers = remote_format_reader(c, reader),
 	    .interrupted = c->interrupted,
 	    .arg = c->arg};
@@ -827,6 +829,7 @@ int remote_follow(struct remote *r, const char *target,
 {
 	struct stream s = {.r = r,
 	    .reported = &feed->reported,
+	    .waiting_fd = feed->waiting_fd,
 	    .rollbacks = remote_rollbacks(r),
 	    .on_part = feed->on_part,
 	    .arg = feed->arg};

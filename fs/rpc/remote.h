@@ -103,6 +103,7 @@ struct remote_feed {
 	unsigned quiet_ms;
 	/* The last revision received, so that a rollback is detected. */
 	uint64_t reported;
+	_Atomic int *waiting_fd; /* as in struct tally_request */
 	int (*on_part)(struct tally_bytes part, void *arg);
 	bool (*interrupted)(void *arg);
 	void *arg;

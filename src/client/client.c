@@ -919,6 +919,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 		{
 		    .deadline_ns = now + (tally_nsec)ms * 1000000,
 		    .quiet_ms = quiet_ms,
+		    .waiting_fd = call->waiting_fd,
 		    .probe = t->n_sources > 1 ? &r.probe : NULL,
 		    .interrupted = call->interrupted,
 		    .arg = call->arg,

@@ -168,6 +168,9 @@ struct tally_request {
 	/* Optional, for a stream: replaces deadline_ms as the silence that is
 	 * tolerated. It is read after each call of on_part. */
 	const unsigned *quiet_ms;
+	/* Optional, for a stream: has the socket while the call waits for more
+	 * input, and otherwise -1. Another thread may poll it. */
+	_Atomic int *waiting_fd;
 	/* Optional; called about every 50 ms while waiting. Returning true
 	 * aborts the request with TALLY_EINTR, although a write may still be
 	 * applied. */

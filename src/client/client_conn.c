@@ -319,8 +319,13 @@ static int conn_recv(struct tally_conn *c, struct tally_wait *w,
 		ssize_t n;
 
 		if (!is_pending) {
-			int err = conn_wait(c, w, POLLIN);
+			int err;
 
+			if (w->waiting_fd)
+				*w->waiting_fd = c->fd;
+			err = conn_wait(c, w, POLLIN);
+			if (w->waiting_fd)
+				*w->waiting_fd = -1;
 			if (err)
 				return err;
 		}

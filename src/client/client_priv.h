@@ -125,6 +125,7 @@ struct tally_wait {
 	tally_nsec deadline_ns;
 	/* Progress of a body moves the deadline this far ahead; may be NULL. */
 	const unsigned *quiet_ms;
+	_Atomic int *waiting_fd;         /* see struct tally_request */
 	struct tally_probe *probe;       /* NULL disables health probes */
 	struct tally_conn *conn;         /* whose server they address */
 	const struct pollfd *preempting; /* interrupts if ready; may be NULL */

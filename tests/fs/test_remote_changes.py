@@ -2,6 +2,7 @@
 """Files and directories that are open in one mount behave as on a local disk when they are
 changed through another mount."""
 import contextlib
+import ctypes
 import errno
 import fcntl
 import mmap
@@ -9,6 +10,7 @@ import multiprocessing
 import os
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
@@ -391,17 +393,50 @@ def test_path_descriptor_follows_name(here, space):
     os.close(fd)
 
 
-# A mount that is filling a new directory knows which names are absent.
-def test_remote_names_appear_in_a_directory_being_filled(here, there):
-    os.mkdir(f"{here}/keys/filled")
-    wait_for(lambda: os.path.isdir(f"{there}/keys/filled"), "the directory")
-    put(f"{there}/keys/filled/file", b"theirs")
-    here.node.tally("set", "filled/implicit/key", "x")
-    here.catch_up()
-    for name in "file", "implicit":
-        for i in range(20):
-            put(f"{here}/keys/filled/{name}{i}", b"mine")
-        assert os.path.exists(f"{here}/keys/filled/{name}"), name
+@contextlib.contextmanager
+def feed_unread(mount):
+    """Stop only the thread that reads the feed of keys/, while it waits for input."""
+    seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
+    ptrace = ctypes.CDLL(None).ptrace
+    [task] = [comm.parent for comm in Path(f"/proc/{mount.worker}/task").glob("*/comm")
+              if "invalidator" in comm.read_text()]
+    thread = int(task.name)
+    if ptrace(seize, thread, None, None):
+        pytest.skip("needs ptrace")
+    wait_for(lambda: ") S " in (task / "stat").read_text(), "an idle thread")
+    ptrace(interrupt, thread, None, None)
+    os.waitpid(thread, any_thread)
+    try:
+        yield
+    finally:
+        ptrace(detach, thread, None, None)
+
+
+# A mount knows which names are absent from a directory that it has created.
+@pytest.mark.parametrize("name", ["file", "implicit/key"])
+def test_remote_names_appear_at_once_in_a_new_directory(mount, name):
+    mount.wait_until_caching()
+    for i in range(10):
+        top = mount.path / f"keys/{i}"
+        top.mkdir()
+        for own in range(20):
+            put(top / str(own), b"mine")
+        with feed_unread(mount):
+            mount.node.api.post("set", {"key": f"{i}/{name}", "value": "theirs"})
+            assert (top / name).exists()
+        mount.catch_up()
+        assert (top / name).exists()
+
+
+def test_a_silent_feed_does_not_show_that_a_name_is_absent(mount):
+    top = mount.wait_until_caching().path / "keys/new"
+    top.mkdir()
+    with opened(top, os.O_PATH) as fd, mount.node.paused():
+        time.sleep(0.2)  # longer than CURRENT_MS, but caching continues
+        lookup = subprocess.Popen(["test", "!", "-e", f"/proc/{os.getpid()}/fd/{fd}/name"])
+        with pytest.raises(subprocess.TimeoutExpired):
+            lookup.wait(0.3)
+    assert lookup.wait() == 0
 
 
 def test_file_can_replace_a_removed_link(here, there, space):

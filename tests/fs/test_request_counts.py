@@ -5,7 +5,6 @@ import errno
 import os
 import subprocess
 import sys
-import time
 
 import pytest
 from drawn import USER, new_cluster, start_mount
@@ -83,18 +82,19 @@ def test_a_value_is_written_in_one_change(mount, sandbox, command):
             assert path.stat().st_blksize < len(large)
         run("sh", "-ec", command, path, cwd=sandbox.dir)
         assert path.read_text().endswith(large)
-        assert int(os.getxattr(path, "user.tally.version")) == (1 if old is None else 2), old
+        # Unless O_TRUNC alone defers it, creating the file is a change too.
+        is_deferred = old is None and (" >$0" in command or " w " in command)
+        assert int(os.getxattr(path, "user.tally.version")) == (1 if is_deferred else 2), old
 
 
 FILES = 96
-PAUSE_NS = 20_000_000  # FILLING_PAUSE_MS in fs/core/attr_cache.c
 # Requests per file, for values and for blobs. Each command runs in the state left by the last.
 BUDGETS = [
     ('cp -r "$0/tree" copied', 2.3, 4.3),
     ('cp -r "$0/tree" "$PWD/by-path"', 2.3, 4.3),
     ('$AS_USER cp -r "$0/tree" by-user', 2.3, 4.3),
     ('tar xf "$0/tree.tar"', 3.5, 5.5),
-    ('rsync -a "$0/tree/" synced', 8.4, 10.4),
+    ('rsync -a "$0/tree/" synced', 5.5, 10.4),
     ("ls -lR . && grep -r x synced", None, None),  # fills the caches
     ("ls -lR synced", 0.1, 0.1),
     ('rsync -a "$0/tree/" synced', 0.1, 0.1),
@@ -104,13 +104,6 @@ BUDGETS = [
 ]
 
 
-def count_pauses(top, since_ns):
-    """Count the new files that followed a pause, after which the mount must look a name up."""
-    times = sorted(path.stat().st_ctime_ns for path in top.glob("*/*"))
-    times = [ns for ns in times if ns >= since_ns]
-    return sum(later - earlier > PAUSE_NS for earlier, later in zip(times, times[1:]))
-
-
 @pytest.fixture(scope="module")
 def remote(module_sandbox):
     cluster = tls_cluster(module_sandbox, 1).start()
@@ -118,7 +111,7 @@ def remote(module_sandbox):
 
 
 @pytest.mark.parametrize("kind, space", [
-    ("remote", "blobs"), ("remote", "cache"), ("mount", "keys")])
+    ("remote", "blobs"), ("remote", "cache"), ("remote", "keys"), ("mount", "keys")])
 def test_requests_for_a_tree(request, sandbox, kind, space):
     mount = request.getfixturevalue(kind)
     can_switch = kind == "remote" and os.geteuid() == 0
@@ -136,12 +129,9 @@ def test_requests_for_a_tree(request, sandbox, kind, space):
         missed = {}
         for command, for_values, for_blobs in BUDGETS:
             budget = for_blobs if space == "blobs" else for_values
-            before, began_ns = requests(mount.node), time.time_ns()
+            before = requests(mount.node)
             run("sh", "-ec", command, sandbox.dir, cwd=top, env={"AS_USER": as_user})
-            total = requests(mount.node) - before
-            if budget and round(total / FILES, 1) > budget and space != "blobs":
-                total -= count_pauses(top, began_ns)
-            count = round(total / FILES, 1)
+            count = round((requests(mount.node) - before) / FILES, 1)
             print(name, command, count)
             if budget and count > budget:
                 missed[command] = count
