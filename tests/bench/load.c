@@ -8,7 +8,8 @@
  *
  * OPERATION is set, get, local, fill or scatter. fill writes the last COUNT of
  * KEYS keys in batches of PROTO_BATCH, and scatter (TallyFS only) does so with
- * names in random order. With etcd, WIDTH clients share each connection. */
+ * names in random order. The others run for SECONDS, or make a number of
+ * requests such as 1000x. With etcd, WIDTH clients share each connection. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -40,10 +41,10 @@ struct load {
 	unsigned clients;
 	unsigned width; /* clients per connection */
 	double seconds;
-	uint64_t count;
+	uint64_t count; /* of requests; 0 = as many as fit into seconds */
+	uint64_t sent;
 	uint64_t keys;
 	uint64_t first; /* the key at which a fill starts */
-	uint64_t next;
 	uint64_t random;
 	struct proto_conn *conn;
 	struct load_client *client;
@@ -64,7 +65,7 @@ static uint64_t load_key(struct load *l)
 	uint64_t x = l->random;
 
 	if (l->is_fill)
-		return l->first + l->next++ * PROTO_BATCH;
+		return l->first + l->sent * PROTO_BATCH;
 	x ^= x >> 12;
 	x ^= x << 25;
 	x ^= x >> 27;
@@ -79,9 +80,15 @@ static void load_send(struct load *l, unsigned i)
 	size_t len =
 	    l->proto->request(c, l->op, load_key(l), out, &l->client[i].id);
 
+	l->sent++;
 	l->client[i].start_ns = tally_clock_mono_ns();
 	if (!proto_write(c, out, len))
 		load_die("write");
+}
+
+static bool load_has_more(const struct load *l)
+{
+	return !l->count || l->sent < l->count;
 }
 
 static void load_finish(struct load *l, int64_t start_ns, bool ok)
@@ -101,7 +108,7 @@ static bool load_over(const struct load *l, int64_t start_ns)
 	const double first_response_s = 30;
 	double elapsed_s = (double)(tally_clock_mono_ns() - start_ns) / 1e9;
 
-	if (l->is_fill)
+	if (l->count)
 		return l->done >= l->count;
 	return elapsed_s >= (l->done ? l->seconds : first_response_s);
 }
@@ -149,7 +156,7 @@ static void load_event(struct load *l, unsigned conn)
 		if (i == l->clients)
 			continue;
 		load_finish(l, l->client[i].start_ns, ok);
-		if (!l->is_fill || l->next < l->count)
+		if (load_has_more(l))
 			load_send(l, i);
 	}
 }
@@ -170,8 +177,7 @@ static void load_run(struct load *l)
 
 	load_open(l, epoll);
 	start = tally_clock_mono_ns();
-	for (unsigned i = 0;
-	     i < l->clients && (!l->is_fill || l->next < l->count); i++)
+	for (unsigned i = 0; i < l->clients && load_has_more(l); i++)
 		load_send(l, i);
 	while (!load_over(l, start)) {
 		int n = epoll_wait(epoll, events, LOAD_EVENTS, 1000);
@@ -206,8 +212,10 @@ static bool load_parse(struct load *l, int argc, char **argv)
 	l->op = (enum proto_op)op;
 	l->clients = (unsigned)strtoul(argv[4], NULL, 10);
 	l->seconds = strtod(argv[5], NULL);
-	l->count =
-	    (strtoull(argv[5], NULL, 10) + PROTO_BATCH - 1) / PROTO_BATCH;
+	if (l->is_fill || strchr(argv[5], 'x'))
+		l->count = strtoull(argv[5], NULL, 10);
+	if (l->is_fill)
+		l->count = (l->count + PROTO_BATCH - 1) / PROTO_BATCH;
 	l->keys = strtoull(argv[6], NULL, 10);
 	l->width = argc > 7 ? (unsigned)strtoul(argv[7], NULL, 10) : 1;
 	if (l->is_fill && l->keys > l->count * PROTO_BATCH)
