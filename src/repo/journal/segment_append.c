@@ -12,7 +12,9 @@
 #include "repo/lock.h"
 
 enum {
-	SEGMENT_BYTES = 4 << 20, /* before compression */
+	/* Before compression. A buffer of 4 MiB then has room for the last
+	 * revision too, unless that is large. */
+	SEGMENT_BYTES = (4 << 20) - (64 << 10),
 	/* A larger revision is split into frames. Any single effect fits. */
 	PART_BYTES = 6 << 20,
 	TAKE_BYTES = 256 << 10,
@@ -185,6 +187,7 @@ static int flush(struct building *b)
 	struct differ *d = NULL;
 	int err = b->raw.err;
 
+	(void)tally_buf_reserve(&frame, b->raw.len);
 	if (!err)
 		err = differ_new(b->origin, tally_buf_bytes(&b->raw), &d);
 	while (!err && in.left && !differ_is_full(d)) {
@@ -250,6 +253,8 @@ static int fill(struct building *b, uint64_t *out_next)
 	struct head h = {.len = 0};
 	int err = 0;
 
+	/* A buffer that grows leaves its smaller copies in the heap. */
+	(void)tally_buf_reserve(&b->raw, SEGMENT_BYTES);
 	s->last = s->first - 1;
 	while (!err && b->raw.len < SEGMENT_BYTES) {
 		err = window_seek(&b->window, s->last + 1, &h);
