@@ -547,7 +547,8 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	if (err)
 		return err;
 	scrub_run(d->scrub, d->blob);
-	d->compact = compact_start(&(struct compact_opts){.apply = d->apply,
+	d->compact = compact_start(&(struct compact_opts){.store = d->store,
+	    .apply = d->apply,
 	    .node = d->node,
 	    .reserve = d->reserve,
 	    .transport = d->transport,

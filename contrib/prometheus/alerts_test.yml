@@ -195,7 +195,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'tally_alarm{job="tally",instance="a",kind="disk_full",name="db1"}', values: 1+0x30}
-      - {series: 'tally_alarm{job="tally-quiet",instance="a",kind="compacting",name="db1"}', values: 1+0x30}
+      - {series: 'tally_alarm{job="tally-quiet",instance="a",kind="audit_overrun",name="db1"}', values: 1+0x30}
     promql_expr_test:
       - expr: ALERTS{alertname="TallyStorageFailure",alertstate="firing"}
         eval_time: 25m

@@ -22,7 +22,6 @@
 
 #include "base/test_hooks.h"
 #include "daemon/api/audit.h"
-#include "daemon/repair/compact.h"
 #include "fsm/fsm.h"
 #include "wire/api/op_args.h"
 
@@ -357,9 +356,8 @@ static int check_node(struct request *r)
 /* Return true if this node lags for a reason that ends by itself. */
 static bool is_paused(const struct host *h)
 {
-	return compact_is_copying(h->parts.compact) ||
-	       (apply_is_in_large_entry(h->parts.apply) &&
-		   !apply_stalled(h->parts.apply));
+	return apply_is_in_large_entry(h->parts.apply) &&
+	       !apply_stalled(h->parts.apply);
 }
 
 /* A pause of this node does not count toward the time limit of a read that

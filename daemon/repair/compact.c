@@ -6,10 +6,8 @@
 #include "daemon/repair/compact.h"
 
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
@@ -17,7 +15,6 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "daemon/repair/quarantine.h"
-#include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/util/disk_space.h"
 #include "daemon/util/reserve.h"
@@ -25,18 +22,13 @@
 
 enum {
 	COMPACT_CALL_MS = 3600000,
-	COMPACT_ANNOUNCE_MS = 2 * CLUSTER_STATUS_MS + CLUSTER_TICK_MS,
-	COMPACT_ANNOUNCE_ROUNDS = 8, /* for another node's alarm to clear */
 	COMPACT_CATCH_UP_MS = 60000,
-	/* A leader with less live data pauses for a fraction of a second. */
-	COMPACT_LEADER_BYTES = 16 << 20,
 	COMPACT_REPLY_LEN = 32,
 };
 
 struct compact {
 	struct compact_opts opts;
 	pthread_t thread;
-	atomic_bool is_copying;
 
 	pthread_mutex_t lock; /* protects the rest */
 	pthread_cond_t wake;
@@ -96,57 +88,13 @@ static bool compact_sleep(struct compact *c, int64_t ms)
 
 /* --- this node */
 
-static bool compact_is_elsewhere(struct compact *c)
-{
-	struct node_member members[MSG_MEMBERS_MAX];
-	struct msg_alarm alarms[MSG_ALARMS_MAX];
-	size_t n = node_members(c->opts.node, members, MSG_MEMBERS_MAX);
-
-	for (size_t i = 0; i < n; i++)
-		for (size_t k =
-			 cluster_alarms(c->opts.cluster, members[i].id, alarms);
-		     k-- > 0;)
-			if (strcmp(alarms[k].kind,
-				alarm_name(ALARM_COMPACTING)) == 0)
-				return true;
-	return false;
-}
-
-static void on_transferred(int err, const char *text, void *arg)
-{
-	(void)text;
-	on_reply(err, tally_bytes(NULL, 0), arg);
-}
-
-/* Let the status exchange spread this node's alarm, so that compactions begun
- * on different nodes notice each other, and give up the leadership. */
-static int compact_prepare(struct compact *c)
-{
-	const struct msg_member transfer = {.verb = MSG_TRANSFER};
-	unsigned rounds = 0;
-
-	do {
-		if (++rounds > COMPACT_ANNOUNCE_ROUNDS)
-			return TALLY_EBUSY;
-		if (!compact_sleep(c, COMPACT_ANNOUNCE_MS))
-			return TALLY_EINTR;
-	} while (compact_is_elsewhere(c));
-	if (node_view(c->opts.node).is_leader &&
-	    apply_view(c->opts.apply).live_bytes > COMPACT_LEADER_BYTES) {
-		cluster_change_member(
-		    c->opts.cluster, &transfer, on_transferred, c);
-		(void)compact_await_reply(c); /* a failure only delays writes */
-	}
-	return 0;
-}
-
 /* A spare receives no entries, so it must not wait for any. */
 static bool compact_is_spare(struct compact *c)
 {
 	return cluster_self(c->opts.cluster).is_spare;
 }
 
-/* The next member may pause only when this one is up to date again. */
+/* Wait until this node has applied what the cluster has committed by now. */
 static void compact_catch_up(struct compact *c)
 {
 	int64_t since_ms = tally_clock_mono_ms();
@@ -158,10 +106,28 @@ static void compact_catch_up(struct compact *c)
 		;
 }
 
-static int on_compact(struct store *store, void *arg)
+static int on_writer_call(store_job_fn job, void *job_arg, void *arg)
+{
+	const struct compact *c = arg;
+
+	return apply_call(c->opts.apply, job, job_arg);
+}
+
+/* Writes that wait for space take precedence over the copy, which occupies the
+ * disk and keeps the store from reusing its pages. */
+static int on_writer_check(void *arg)
 {
 	struct compact *c = arg;
-	int err = store_compact(store);
+
+	if (apply_stalled(c->opts.apply))
+		return TALLY_EFULL;
+	return compact_sleep(c, 0) ? 0 : TALLY_EINTR;
+}
+
+static int compact_store(struct compact *c)
+{
+	const struct store_writer writer = {on_writer_call, on_writer_check, c};
+	const int err = store_compact(c->opts.store, &writer);
 
 	if (err != TALLY_EFULL)
 		return err;
@@ -169,7 +135,7 @@ static int on_compact(struct store *store, void *arg)
 	if (apply_visible(c->opts.apply))
 		quarantine_shrink(c->opts.data_dir);
 	reserve_release(c->opts.reserve);
-	return store_compact(store);
+	return store_compact(c->opts.store, &writer);
 }
 
 static uint64_t compact_file_bytes(const struct compact *c)
@@ -241,9 +207,7 @@ static int compact_files(struct compact *c)
 
 	if (log_err == TALLY_EINTR)
 		return log_err;
-	atomic_store(&c->is_copying, true);
-	err = apply_call(c->opts.apply, on_compact, c);
-	atomic_store(&c->is_copying, false);
+	err = compact_store(c);
 	if (err)
 		return err;
 	err = compact_log(c);
@@ -254,19 +218,8 @@ static struct compact_member compact_self(struct compact *c)
 {
 	struct compact_member m = {.bytes_before = compact_file_bytes(c),
 	    .log_bytes_before = compact_log_bytes(c)};
-	bool is_clustered =
-	    node_has_other_voters(c->opts.node) && c->opts.cluster;
 
-	if (is_clustered) {
-		alarm_raise(
-		    ALARM_COMPACTING, "the node is compacting its store");
-		m.err = compact_prepare(c);
-	}
-	if (!m.err)
-		m.err = compact_files(c);
-	if (!m.err && is_clustered)
-		compact_catch_up(c);
-	alarm_clear(ALARM_COMPACTING);
+	m.err = compact_files(c);
 	m.bytes_after = compact_file_bytes(c);
 	m.log_bytes_after = compact_log_bytes(c);
 	tally_log(m.err ? TALLY_LOG_WARN : TALLY_LOG_INFO,
@@ -387,12 +340,8 @@ int compact_request(struct compact *c)
 	is_busy = compact_is_busy(c);
 	if (!is_busy) {
 		c->status = (struct compact_status){.is_running = true};
-		/* The leader is last, so leadership moves at most once. */
-		for (int is_leader = 0; is_leader <= 1; is_leader++)
-			for (size_t i = 0; i < n; i++)
-				if (members[i].is_leader == is_leader)
-					compact_add(&c->status, members[i].id,
-					    members[i].name);
+		for (size_t i = 0; i < n; i++)
+			compact_add(&c->status, members[i].id, members[i].name);
 		if (n == 0)
 			compact_add(&c->status, v.id, c->opts.name);
 		pthread_cond_signal(&c->wake);
@@ -422,11 +371,6 @@ void compact_status(struct compact *c, struct compact_status *out)
 	pthread_mutex_lock(&c->lock);
 	*out = c->status;
 	pthread_mutex_unlock(&c->lock);
-}
-
-bool compact_is_copying(struct compact *c)
-{
-	return c && atomic_load(&c->is_copying);
 }
 
 struct compact *compact_start(const struct compact_opts *opts)

@@ -3,8 +3,8 @@
  * Online compaction of the stores and Raft logs of all members, one after
  * another.
  *
- * A node applies no entries while it copies its store, so the leader of a large
- * store first transfers its leadership. Any thread may call these functions.
+ * A node goes on applying entries while it copies its store (store_compact).
+ * Any thread may call these functions.
  */
 #ifndef TALLY_DAEMON_REPAIR_COMPACT_H
 #define TALLY_DAEMON_REPAIR_COMPACT_H
@@ -15,6 +15,7 @@
 struct compact;
 
 struct compact_opts {
+	struct store *store;
 	struct apply *apply;
 	struct node *node;
 	struct reserve *reserve;
@@ -40,7 +41,7 @@ struct compact_status {
 };
 
 struct compact *compact_start(const struct compact_opts *opts);
-/* Join the thread, waiting for a local copy in progress. Call before
+/* Join the thread, cancelling a local copy in progress. Call before
  * cluster_stop and apply_stop, and compact_free after transport_stop. */
 void compact_stop(struct compact *c);
 void compact_free(struct compact *c);
@@ -49,9 +50,6 @@ void compact_free(struct compact *c);
  * taking part in a compaction. */
 int compact_request(struct compact *c) TALLY_MUST_CHECK;
 void compact_status(struct compact *c, struct compact_status *out);
-/* Return true while this node applies no entries because it is copying its
- * store. c may be NULL. */
-bool compact_is_copying(struct compact *c);
 /* Handle MSG_COMPACT, which compacts this node only. Peer thread. */
 void compact_on_request(struct compact *c, struct transport_req *r);
 

@@ -202,7 +202,7 @@ static void scrub_background(struct scrub *s)
 static int on_rewrite(struct store *store, void *arg)
 {
 	(void)arg;
-	return store_compact(store);
+	return store_compact(store, NULL);
 }
 
 /* Write a deleted store file back. The open file is the only copy, so the

@@ -43,7 +43,6 @@ X(ARCHIVE_HOLE, "archive_hole", "find out what removed the objects or stopped th
 X(ARCHIVE_WINDOW, "archive_window", "raise archive.max_bytes, or stop whatever deletes old objects; a change of archive.max_age accepts the loss")
 X(HISTORY_WINDOW, "history_window", "raise the history's budget, or exclude the directory that fills it; `tally status` shows an administrator the commands")
 X(DRAINING, "draining", "finish the maintenance, then restart the node or run `tally undrain` on it")
-X(COMPACTING, "compacting", "wait for the compaction to finish", .impact = ALARM_HARMLESS)
 X(AUDIT_OVERRUN, "audit_overrun", "check what the named client does; if it is legitimate, raise audit.max_bytes, or collect the trail and lower audit.min_age", .impact = ALARM_HARMLESS)
 X(SECRET_ROTATION, "secret_rotation", "start or remove the member, or run `tally rotate-secret --emergency`")
 X(BACKUP_CORRUPT, "backup_corrupt", "take a new backup, then run `tally backup delete` on the corrupt one")

@@ -311,6 +311,8 @@ static int env_open_mdb(struct store_env *e, const char *dir)
 	if (rc == 0)
 		rc = mdb_env_set_mapsize(e->mdb, wanted_map_bytes(e->store));
 	if (rc == 0)
+		rc = mdb_env_set_userctx(e->mdb, e->store);
+	if (rc == 0)
 		rc = mdb_env_set_maxdbs(e->mdb, STORE_DB_COUNT + 1);
 	if (rc == 0)
 		rc = mdb_env_set_maxreaders(e->mdb, STORE_READERS_MAX);
@@ -483,6 +485,7 @@ void store_close(struct store *s)
 		store_env_free(s->env);
 	(void)pthread_cond_destroy(&s->closed);
 	(void)pthread_mutex_destroy(&s->lock);
+	tally_buf_fini(&s->key_log.keys);
 	tally_buf_fini(&s->journal.effects);
 	tally_buf_fini(&s->journal.group);
 	tally_buf_fini(&s->journal.deleted);

@@ -176,12 +176,31 @@ uint64_t store_record_count(struct store_txn *t);
 
 /* --- snapshots */
 
-/* Replace the file with a compacted, verified and synced copy. Writer thread
- * only, between transactions.
- * Fails with TALLY_EFULL if the live pages do not fit into the free space of
- * the disk and the file, or with TALLY_EBUSY if a long reader pins the latter.
- * After TALLY_EIO the process must exit. */
-int store_compact(struct store *s) TALLY_MUST_CHECK;
+typedef int (*store_job_fn)(struct store *s, void *arg);
+
+/* How a compaction reaches the thread that writes the store. */
+struct store_writer {
+	/* Run job(s, job_arg) there between transactions, and return its
+	 * result. Or return an error without running it. */
+	int (*call)(store_job_fn job, void *job_arg, void *arg);
+	/* Return an error to cancel the compaction. Called often, on either
+	 * thread. */
+	int (*check)(void *arg);
+	void *arg;
+};
+
+/* Replace the file with a compacted, verified and synced copy. The writer
+ * continues meanwhile, and pauses only to copy its last writes. writer is NULL
+ * if the caller is that thread, between transactions.
+ *
+ * After TALLY_EIO, which the job also returns, the process must exit. After any
+ * other error the store is unchanged and the copy has been removed:
+ *   TALLY_EFULL    the copy does not fit on the disk
+ *   TALLY_EBUSY    another compaction is running, or a snapshot was installed
+ *   TALLY_ETOOBIG  the copy cannot catch up with the writer
+ *   TALLY_ESTALE   the finished copy differed from the store */
+int store_compact(
+    struct store *s, const struct store_writer *writer) TALLY_MUST_CHECK;
 
 /* Stream the last committed state to fn in the format of data.mdb. A nonzero
  * result of fn aborts the copy and is returned. Readers and the writer

@@ -151,6 +151,7 @@ static int journal_trim(struct store_txn *t)
 {
 	struct store_journal *j = &t->store->journal;
 	const uint64_t keep = atomic_load(&j->keep_from);
+	uint8_t buf[JOURNAL_KEY_LEN];
 	uint64_t end, deleted = 0;
 	MDB_cursor *cursor;
 	struct piece p;
@@ -170,6 +171,8 @@ static int journal_trim(struct store_txn *t)
 		    journal_fits(t->store, &p, end))
 			break;
 		deleted = p.revision;
+		store_log_key(t->store, STORE_META,
+		    piece_key(buf, p.revision, p.offset), 0);
 		err = STORE_CALL(mdb_cursor_del(cursor, 0), "journal");
 	}
 	mdb_cursor_close(cursor);

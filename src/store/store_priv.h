@@ -105,8 +105,16 @@ struct store_journal {
 	_Atomic uint64_t keep_from;           /* see store_journal_release */
 };
 
+/* The records modified during a compaction. Writer thread only. */
+struct store_key_log {
+	struct tally_buf keys; /* see store_compact.c */
+	uint64_t work_bytes;   /* estimated cost of copying them */
+};
+
 struct store {
 	struct store_journal journal;
+	struct store_key_log key_log;
+	_Atomic bool is_compacting;
 	char *dir;
 	char path[PATH_MAX]; /* of data.mdb */
 	struct store_opts opts;
@@ -243,8 +251,19 @@ struct store_env *store_env_ref(struct store *s);
 void store_env_unref(struct store_env *e);
 /* Remove the files of an interrupted store_swap. */
 void store_swap_clean(const char *dir, const char *staging);
-/* Replace the store with dir/data.mdb. TALLY_EIO is fatal. */
-int store_install(struct store *s, const char *dir) TALLY_MUST_CHECK;
+/* Open dir/data.mdb for store_install. No error is fatal. */
+int store_open_staged(
+    struct store *s, const char *dir, struct store_env **out) TALLY_MUST_CHECK;
+/* Replace the store with e, which is open in dir and synced. Takes ownership of
+ * e on success. TALLY_EIO is fatal. */
+int store_install(
+    struct store *s, const char *dir, struct store_env *e) TALLY_MUST_CHECK;
+/* Tell a compaction, if there is one, that the writer modifies a record of db,
+ * which may be STORE_META. Every modification must be reported. */
+void store_log_key(
+    struct store *s, unsigned db, struct tally_bytes key, size_t value_len);
+/* Like mdb_txn_commit, but a full disk always gives ENOSPC. */
+int store_commit_mdb(MDB_txn *txn);
 
 /* Translate an LMDB error code, and log it if it is unexpected. */
 int store_err(int mdb, const char *what);

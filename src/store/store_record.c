@@ -219,6 +219,8 @@ int store_meta_put_bytes(MDB_txn *txn, MDB_dbi meta, struct tally_bytes key,
 	const int err =
 	    STORE_CALL(mdb_put(txn, meta, &k, &v, MDB_RESERVE), "meta");
 
+	store_log_key(
+	    mdb_env_get_userctx(mdb_txn_env(txn)), STORE_META, key, value.len);
 	if (!err)
 		raw_fill(v, value, checksum);
 	return err;
@@ -254,6 +256,7 @@ static void record_account(struct store_txn *t, enum store_db db,
 
 	tally_assert(store_txn_may_write(t));
 	tally_assert(sign == 1 || sign == -1);
+	store_log_key(t->store, db, key, value.len);
 	if (store_db_hashed(db))
 		(sign > 0 ? state_hash_add : state_hash_sub)(
 		    &delta, db, key, value);

@@ -269,25 +269,27 @@ static void swap_publish(struct store *s, struct store_env *e)
 	store_env_unref(old);
 }
 
-int store_install(struct store *s, const char *dir)
+int store_open_staged(struct store *s, const char *dir, struct store_env **out)
 {
-	struct store_env *e;
-	/* Open it first, because nothing can be undone after the rename. */
-	int err = store_env_open(s, dir, false, &e);
+	const int err = store_env_open(s, dir, false, out);
 
 	if (err == TALLY_ENOMEM)
 		tally_log(TALLY_LOG_ERROR,
 		    "a second store does not fit in the address space",
 		    F_STR("hint", STORE_MAP_ADVICE),
 		    F_U64("map_bytes", store_map_bytes(s)), F_END);
-	if (err) /* not fatal, e.g. EMFILE */
-		return err == TALLY_EIO ? TALLY_EAGAIN : err;
+	return err == TALLY_EIO ? TALLY_EAGAIN : err; /* e.g. EMFILE */
+}
+
+int store_install(struct store *s, const char *dir, struct store_env *e)
+{
+	int err;
+
 	/* Before the rename, or store_is_unlinked would report a deletion. */
 	s->env->is_replaced = true;
 	err = swap_files(s, dir);
 	if (err) {
 		s->env->is_replaced = false;
-		store_env_free(e);
 		return err;
 	}
 	swap_publish(s, e);
@@ -298,15 +300,22 @@ int store_swap(struct store *s, uint64_t index, struct tally_errmsg *msg)
 {
 	char *dir = tally_format("%s/%s", s->dir, STORE_NEW_DIR);
 	char *file = tally_format("%s/%s", dir, "data.mdb");
+	struct store_env *e = NULL;
 	struct store_state st;
 	int err = swap_inspect(s, file, false, &st);
 
 	if (err == TALLY_EIO)
 		err = TALLY_EAGAIN;
+	if (!err && st.applied_index <= index)
+		err = TALLY_ESTALE;
+	/* Open it first, because nothing can be undone after the rename. */
 	if (!err)
-		err = st.applied_index <= index ? TALLY_ESTALE
-						: store_install(s, dir);
+		err = store_open_staged(s, dir, &e);
+	if (!err)
+		err = store_install(s, dir, e);
 	if (err) {
+		if (e)
+			store_env_free(e);
 		store_swap_clean(s->dir, STORE_NEW_DIR);
 		(void)tally_fail(msg, err, "%s: %s", file, tally_err_text(err));
 	}

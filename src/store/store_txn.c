@@ -111,7 +111,7 @@ int store_begin_read(struct store *s, struct store_txn **out)
 
 /* LMDB reports a short write as EIO without setting errno. On most file systems
  * that means the disk is full. */
-static int txn_commit_mdb(MDB_txn *txn)
+int store_commit_mdb(MDB_txn *txn)
 {
 	int rc;
 
@@ -135,7 +135,7 @@ int store_commit(struct store_txn *t)
 	}
 	store_close_cursors(t);
 	/* LMDB frees its transaction even if this fails. */
-	err = STORE_CALL(txn_commit_mdb(t->txn), "commit");
+	err = STORE_CALL(store_commit_mdb(t->txn), "commit");
 	if (!err)
 		t->env->commits = t->integrity.commits;
 	store_env_unref(t->env);

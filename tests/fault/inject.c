@@ -9,8 +9,9 @@
  * CALL is write (including log writes), sync, allocate, read (pread) or open
  * (by libuv, for reading). PATH is a substring of the file name. HOW is eio,
  * enospc, short (half is written) or hang (a log write, a read or a sync blocks
- * while the rule exists). The first SKIP matching calls succeed. The rule is
- * reread on every call.
+ * while the rule exists, and creates INJECT_FILE.hung). A PATH that ends with $
+ * matches only at the end of the name. The first SKIP matching calls succeed.
+ * The rule is reread on every call.
  *
  * The clock rule offsets CLOCK_REALTIME. The suspend rule also offsets
  * CLOCK_BOOTTIME, so the time has really passed. Both are reread every
@@ -89,11 +90,20 @@ static enum how inject_meet(const char *call, int fd)
 	    strcmp(name, call) != 0)
 		return INJECT_NOTHING;
 	(void)snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-	n = readlink(link, path, sizeof(path) - 1);
-	path[n < 0 ? 0 : n] = '\0';
+	n = readlink(link, path, sizeof(path) - 2);
+	strcpy(path + (n < 0 ? 0 : n), "$");
 	if (!strstr(path, part) || atomic_fetch_add(&met, 1) < skip)
 		return INJECT_NOTHING;
 	return inject_how(how);
+}
+
+/* Tell the test that a call is blocked. */
+static void inject_report_hang(void)
+{
+	char path[4096];
+
+	(void)snprintf(path, sizeof(path), "%s.hung", getenv("INJECT_FILE"));
+	(void)mknod(path, S_IFREG | 0600, 0);
 }
 
 /* Like inject_meet, but block as long as the rule says to hang. */
@@ -102,8 +112,10 @@ static enum how inject_await(const char *call, int fd)
 	const struct timespec pause = {.tv_nsec = 5000000};
 	enum how how;
 
-	while ((how = inject_meet(call, fd)) == INJECT_HANG)
+	while ((how = inject_meet(call, fd)) == INJECT_HANG) {
+		inject_report_hang();
 		(void)nanosleep(&pause, NULL);
+	}
 	return how;
 }
 

@@ -3,6 +3,7 @@
 # Cut the power under load: shut ext4 down without flushing its journal, so that
 # everything not yet synced is lost. writers.c checks that every acknowledged
 # write survives exactly once. All nodes share the disk and fail together.
+# Then cut it before each sync of a compaction.
 #
 # TEST_ROUNDS=N sets the number of cuts, and TEST_SEED=N their schedule.
 set -eu
@@ -47,6 +48,54 @@ power_on() {
 	done
 }
 
+# power_cycle: after a cut, start the nodes again.
+power_cycle() {
+	for n in $nodes; do # it may already have exited on an I/O error
+		end_process KILL "$(pid_of "$n")"
+	done
+	end_injection
+	wait_for umount "$disk"
+	mount -o loop "$work/image" "$disk"
+	with_faults power_on
+	for n in $nodes; do
+		holds "$n" 'all(.alarms[]; test("corrupt|repaired") | not)' ||
+			fail "a power cut was taken for corruption"
+	done
+}
+
+await_writes() {
+	wait_for has_passed $(($(at 1 status_of .visible_revision) + 20))
+	kill -0 "$writers_pid" || fail "$(cat "$work/writers")"
+}
+
+is_held_or_done() {
+	[ -e "$work/rule.hung" ] || [ -e "$work/compacted" ]
+}
+
+# cut_compaction PATH SKIP: cut the power before that sync, or else after the
+# compaction, which creates $work/compacted.
+cut_compaction() {
+	await_writes
+	rm -f "$work/rule.hung" "$work/compacted"
+	inject sync "$1" hang "$2"
+	{ on 1 compact && touch "$work/compacted"; } >/dev/null 2>&1 &
+	compaction=$!
+	wait_for is_held_or_done
+	cut_power "$1.$2"
+	power_cycle
+	wait "$compaction" || :
+	echo "power cut at sync $2 of $1"
+}
+
+cut_compactions() {
+	cut_compaction 'state$' 0 # of the directory, after the rename
+	step=0
+	until [ "$step" -gt 2 ] && [ ! -e "$work/rule.hung" ]; do
+		cut_compaction compact/data.mdb "$step"
+		step=$((step + 1))
+	done
+}
+
 # run SIZE: test a cluster with that many nodes.
 run() {
 	size=$1 nodes=$(seq "$1") list='' TALLY_SOCKET=''
@@ -58,23 +107,14 @@ run() {
 	done
 	export TALLY_SOCKET
 	sync -f "$disk"
-	power_on
+	with_faults power_on
 	start_writers "$seed" 4
 	for round in $(seq "$rounds"); do
-		wait_for has_passed $(($(at 1 status_of .visible_revision) + 20))
-		kill -0 "$writers_pid" || fail "$(cat "$work/writers")"
+		await_writes
 		cut_power "$round"
-		for n in $nodes; do # it may already have exited on an I/O error
-			end_process KILL "$(pid_of "$n")"
-		done
-		wait_for umount "$disk"
-		mount -o loop "$work/image" "$disk"
-		power_on
-		for n in $nodes; do
-			holds "$n" 'all(.alarms[]; test("corrupt|repaired") | not)' ||
-				fail "a power cut was taken for corruption"
-		done
+		power_cycle
 	done
+	[ "$size" -gt 1 ] || cut_compactions
 	stop_writers
 	# shellcheck disable=SC2086 # a list of numbers
 	crash $nodes

@@ -17,7 +17,7 @@ store_bytes() {
 	stat -c %s "$work/n$1/data/state/data.mdb"
 }
 
-test_members_are_compacted_in_turn() {
+test_members_are_compacted_beside_writers() {
 	start_members
 	head -c 1000000 /dev/urandom >"$work/value"
 	# This must far exceed what the writers add meanwhile, about 6 MB.
@@ -38,34 +38,43 @@ test_members_are_compacted_in_turn() {
 	for n in 1 2 3; do
 		on $n get big/1 | cmp -n 1000000 - "$work/value"
 	done
-	# In time order, each start is followed by its own end.
-	turns=$(grep -h alarm=compacting "$work"/n?/log | sort |
-		awk '{ printf "%s ", $4 }')
-	[ "$turns" = 'raised cleared raised cleared raised cleared ' ] ||
-		fail "the members did not take turns: $turns"
 }
 
-# A FIFO in place of the copy holds the compaction up for longer than a read
-# otherwise waits.
-test_a_read_waits_for_a_compaction() {
-	keep_leader
-	start_members
-	wait_for on 1 leader transfer n1
-	copy=$work/n3/data/state/compact/data.mdb
-	mkdir -p "${copy%/*}"
-	mkfifo "$copy"
-	on 1 compact >/dev/null 2>&1 &
-	compaction=$!
-	wait_for grep -q 'log truncated' "$work/n3/log" # the step before the copy
-	on 1 set k new
-	at 3 http 'get?key=k' >"$work/read" &
-	reader=$!
-	# A read that begins later, and has nothing to excuse it, runs out of time.
-	at 2 expect_http 503 'get?key=k&min_revision=1000000'
-	cat "$copy" >/dev/null
-	wait "$reader"
-	jq -e '.data == "new"' "$work/read" || fail "$(cat "$work/read")"
-	wait "$compaction" || : # a FIFO cannot be synced
+# hold_compaction: start one on node 4, and hold it before it catches up.
+hold_compaction() {
+	copy=$work/n4/data/state/compact/data.mdb
+	inject sync compact/data.mdb hang 0
+	on 4 compact --wait=false
+	wait_for test -e "$work/rule.hung"
+}
+
+test_a_node_serves_while_it_copies_its_store() {
+	with_faults start_node 4
+	on 4 set changed old
+	on 4 set deleted old
+	hold_compaction
+	on 4 set changed new
+	on 4 delete deleted
+	prints new on 4 get changed
+	end_injection
+	logged 4 'compaction finished.*result=ok'
+	prints new on 4 get changed
+	not on 4 get deleted
+	expect_status 0 on 4 scrub
+}
+
+test_a_shutdown_during_a_compaction_loses_nothing() {
+	with_faults start_node 4
+	hold_compaction
+	on 4 set k new
+	kill -TERM "$(pid_of 4)"
+	logged 4 stopping
+	end_injection
+	logged 4 stopped
+	not test -e "$copy"
+	reap "$(pid_of 4)"
+	start_node 4
+	serves 4 k new
 }
 
 test_scrub_repairs_chunks() {

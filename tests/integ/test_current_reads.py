@@ -23,12 +23,12 @@ def pair(sandbox):
 
 @contextlib.contextmanager
 def stuck(node):
-    """Block the apply thread in a compaction."""
+    """Block the apply thread in the commit of a scrub."""
     rule = node.env["INJECT_FILE"]
-    rule.write_text("sync compact/data.mdb hang 0\n")
+    rule.write_text("sync state/data.mdb hang 0\n")
     with node.client() as client:
-        client.send("POST", "admin/compact")
-        wait_for((node.data / "state/compact/data.mdb").exists, "the compaction")
+        client.send("POST", "admin/scrub")
+        wait_for(rule.with_suffix(".inject.hung").exists, "the commit")
         yield
         rule.unlink()
 

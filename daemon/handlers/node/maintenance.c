@@ -111,6 +111,10 @@ static const char *compact_reason(
 		return buf->text;
 	case TALLY_EBUSY:
 		return "another compaction, a backup or a snapshot transfer is running; try again";
+	case TALLY_ETOOBIG:
+		return "clients write faster than the copy can follow, so its store is unchanged; try again when the cluster is less busy";
+	case TALLY_ESTALE:
+		return "the copy differed from its store and was discarded; check the store with `tally scrub`, and report this as a bug if it is intact";
 	case TALLY_EAGAIN:
 	case TALLY_EUNKNOWN:
 		return "it is unreachable or could not write the copy; check its log";

@@ -1026,7 +1026,7 @@ OP(compact,
     .details = "Members are compacted one at a time. "
         "Each needs space for a copy of its live data in the file system, outside the store, "
         "and also truncates its Raft log. "
-        "While a node makes its copy, its clients' writes wait, and so do reads of newer data.",
+        "Reads and writes continue meanwhile.",
     .result = COMPACT_RESULT)
 
 OP_NO_ARGS(compact_status,

@@ -143,7 +143,6 @@ START_TEST(alarms_of_any_member_reach_the_verdict)
 		expect_alarm(kind, 1, MSG_ROLE_STANDBY,
 		    k == ALARM_CHUNK_MISSING ? "healthy" : name);
 	}
-	expect_alarm("compacting", 1, MSG_ROLE_VOTER, "healthy");
 	expect_alarm("of_a_newer_release", 1, MSG_ROLE_VOTER, "degraded");
 }
 END_TEST

@@ -5,6 +5,7 @@
  *     archive     a replay of sampled revisions, and the verification of all
  *     backup      full, incremental and of one tenant; stored and downloaded
  *     snapshot    a replica that starts from one, and then follows the log
+ *     compaction  of a store whose writer continues
  *     past read   every entry of every revision that the history retains
  *     revert      and both kinds of restore, within lib/workload.c
  *     dump        its records here, and the daemon in tests/integ/copies.sh
@@ -15,6 +16,7 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
+#include <sodium.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -234,6 +236,59 @@ static void archive(void)
 	fix_flush(one->f.on_entry && workload_pick(2) ? two : one);
 }
 
+/* --- compaction */
+
+/* Like audit_digest, but include the journal. */
+static void digest_store(struct store *s, uint8_t out[AUDIT_DIGEST_LEN])
+{
+	struct tally_buf all = tally_buf(SIZE_MAX);
+	struct journal_position start = {0};
+	struct store_txn *t;
+
+	OK(store_begin_read(s, &t));
+	OK(store_journal_read(t, &start, SIZE_MAX, &all));
+	audit_digest_txn(t, out);
+	store_abort(t);
+	tally_buf_put(&all, out, AUDIT_DIGEST_LEN);
+	OK(crypto_generichash(out, AUDIT_DIGEST_LEN, all.p, all.len, NULL, 0));
+	tally_buf_fini(&all);
+}
+
+static bool is_in_job;
+
+static int on_writer_call(store_job_fn job, void *job_arg, void *arg)
+{
+	uint8_t before[AUDIT_DIGEST_LEN], after[AUDIT_DIGEST_LEN];
+
+	(void)arg;
+	fix_flush(one); /* so that the next commit trims the journal */
+	for (unsigned steps = workload_pick(20); steps > 0; steps--)
+		workload_step();
+	digest_store(one->f.store, before);
+	is_in_job = true;
+	OK(job(one->f.store, job_arg));
+	is_in_job = false;
+	digest_store(one->f.store, after);
+	RUN_MUST_MSG(!memcmp(before, after, sizeof(after)),
+	    "the compacted store differs");
+	return 0;
+}
+
+/* This writes during the copy of the snapshot, and within the rounds. */
+static int on_writer_check(void *arg)
+{
+	(void)arg;
+	if (!is_in_job)
+		workload_step();
+	return 0;
+}
+
+static void compact(void)
+{
+	OK(store_compact(one->f.store,
+	    &(struct store_writer){on_writer_call, on_writer_check, NULL}));
+}
+
 /* --- past reads */
 
 /* The collector must spare the chunks of a blob that can still be read. */
@@ -415,6 +470,8 @@ START_RANDOM_TEST(every_copy_of_a_random_workload_is_exact, 2, 5)
 		workload_step();
 		if (step == STEPS_MIN / 2)
 			send_snapshot();
+		if (revision() && step < STEPS_MIN && step % 100 == 99)
+			compact();
 		if (revision())
 			copy_at_random();
 	}

@@ -387,7 +387,7 @@ END_TEST
 
 static int compact(void)
 {
-	return store_compact(f.store);
+	return store_compact(f.store, NULL);
 }
 
 static bool is_compacted(void)
@@ -399,7 +399,7 @@ static bool is_compacted(void)
 START_TEST(an_io_error_in_the_compacted_copy_is_not_fatal)
 {
 	(void)fail_nth(FAIL_FILE_WRITE, 2, EIO); /* mkdir, then open */
-	ck_assert_int_eq(store_compact(f.store), TALLY_EAGAIN);
+	ck_assert_int_eq(store_compact(f.store, NULL), TALLY_EAGAIN);
 	expect_intact();
 }
 END_TEST
@@ -408,6 +408,84 @@ START_TEST(compacting)
 {
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "big"), 0);
 	try_operation(NULL, compact, is_compacted);
+}
+END_TEST
+
+static uint8_t writes_begun, writes_done;
+
+/* Commit before each job: much at first, so that the copy needs a round of its
+ * own before the last. */
+static int on_writer_call(store_job_fn job, void *job_arg, void *arg)
+{
+	static uint8_t value[LARGE];
+	struct store_txn *t;
+	int err = store_begin_write(f.store, &t);
+
+	(void)arg;
+	if (err)
+		return err;
+	value[0] = ++writes_begun;
+	err = store_put(t, STORE_STAGE, tally_bytes_str("count"),
+	    tally_bytes(value, writes_begun <= 2 ? LARGE : 1), none);
+	if (err)
+		store_abort(t);
+	if (err || (err = store_commit(t)))
+		return err;
+	writes_done = writes_begun;
+	return job(f.store, job_arg);
+}
+
+static int on_writer_check(void *arg)
+{
+	(void)arg;
+	return 0;
+}
+
+static uint8_t stored_count(void)
+{
+	struct tally_bytes value = none;
+	struct store_txn *t;
+	uint8_t count;
+
+	RUN_MUST(store_begin_read(f.store, &t) == 0);
+	(void)!store_get(t, STORE_STAGE, tally_bytes_str("count"), &value);
+	count = value.len ? value.p[0] : 0;
+	store_abort(t);
+	return count;
+}
+
+/* If all later calls fail too, the files remain as a crash would leave them. */
+START_TEST(compacting_beside_a_writer_loses_no_commit)
+{
+	const struct store_writer writer = {
+	    on_writer_call, on_writer_check, NULL};
+	char *copy = tally_format("%s/" STORE_COMPACT_DIR "/data.mdb", f.dir);
+
+	sample_save(&f, &original);
+	for (int is_crash = 0; is_crash <= 1; is_crash++) {
+		struct fail_loop loop = {
+		    .kinds = FAIL_ANY, .code = EIO, .is_lasting = is_crash};
+		const int descriptors = count_descriptors();
+
+		while (fail_next(&loop)) {
+			int err;
+
+			begin_round();
+			writes_begun = writes_done = 0;
+			fail_begin(&loop);
+			err = store_compact(f.store, &writer);
+			RUN_MUST(fail_end(&loop) || (!err && writes_done == 3));
+			/* Only a failure after the rename may be fatal. */
+			RUN_MUST(err != TALLY_EIO || writes_done == 3);
+			tfsm_reopen(&f);
+			RUN_MUST(stored_count() == writes_done);
+			RUN_MUST(access(copy, F_OK) < 0);
+			expect_intact();
+			RUN_MUST(count_descriptors() == descriptors);
+		}
+	}
+	tally_buf_fini(&original);
+	free(copy);
 }
 END_TEST
 
@@ -535,7 +613,8 @@ int main(void)
 	    committing_with_a_journal, writing_the_anchor, reading_the_anchor,
 	    a_failed_call_is_not_taken_for_corruption,
 	    changing_the_cluster_and_jumping, installing_a_snapshot,
-	    an_io_error_in_the_compacted_copy_is_not_fatal, compacting, loading,
+	    an_io_error_in_the_compacted_copy_is_not_fatal, compacting,
+	    compacting_beside_a_writer_loses_no_commit, loading,
 	    a_commit_reports_an_io_error_and_changes_nothing,
 	    a_reader_recovers_from_a_failed_renewal,
 	    a_second_recovery_ends_the_history_before_the_first};

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -237,7 +238,7 @@ START_TEST(verified_file_is_safe_to_read)
 	struct tally_buf file;
 	unsigned rejected = 0;
 
-	ck_assert_int_eq(store_compact(s), 0);
+	ck_assert_int_eq(store_compact(s, NULL), 0);
 	file = read_file();
 	for (size_t page = 0; page < file.len; page += PAGE)
 		for (size_t at = page; at < page + HEADER; at++) {
@@ -274,7 +275,7 @@ START_TEST(compaction_preserves_state_and_open_readers)
 	bytes = store_used_bytes(s);
 	ck_assert_int_eq(store_verify(path, true, &before, NULL), 0);
 	ck_assert_int_eq(store_begin_read(s, &reader), 0);
-	ck_assert_int_eq(store_compact(s), 0);
+	ck_assert_int_eq(store_compact(s, NULL), 0);
 	ck_assert_int_eq(store_get(reader, STORE_ENTRY, key_of(0), &value), 0);
 	store_abort(reader);
 	ck_assert_uint_lt(store_used_bytes(s), bytes / 2);
@@ -300,7 +301,7 @@ START_TEST(unreadable_page_is_corruption)
 	struct store_info info;
 	unsigned rejected = 0;
 
-	ck_assert_int_eq(store_compact(s), 0);
+	ck_assert_int_eq(store_compact(s, NULL), 0);
 	for (off_t page = 0; page < (off_t)store_used_bytes(s) / PAGE; page++) {
 		int err;
 
@@ -317,8 +318,172 @@ END_TEST
 START_TEST(corrupt_store_is_not_compacted)
 {
 	flip("value-7.");
-	ck_assert_int_eq(store_compact(s), TALLY_ECORRUPT);
+	ck_assert_int_eq(store_compact(s, NULL), TALLY_ECORRUPT);
 	ck_assert_int_eq(get(8), 0);
+}
+END_TEST
+
+/* --- compaction beside a writer */
+
+static unsigned writer_calls;
+static void (*before_job)(void); /* what the writer has done meanwhile */
+static int cancellation;
+static uint64_t pause_bytes; /* the work that the last job found */
+
+static int on_call(store_job_fn job, void *job_arg, void *arg)
+{
+	(void)arg;
+	/* The first job precedes the snapshot. */
+	if (writer_calls++)
+		before_job();
+	pause_bytes = s->key_log.work_bytes;
+	return job(s, job_arg);
+}
+
+static int on_check(void *arg)
+{
+	(void)arg;
+	return cancellation;
+}
+
+static int compact_beside(void (*writes)(void))
+{
+	const struct store_writer writer = {on_call, on_check, NULL};
+
+	writer_calls = 0;
+	cancellation = 0;
+	before_job = writes;
+	return store_compact(s, &writer);
+}
+
+static ino_t file_number(void)
+{
+	struct stat st;
+
+	ck_assert_int_eq(stat(path, &st), 0);
+	return st.st_ino;
+}
+
+/* Write half as much in each round as in the one before. */
+static void write_less(void)
+{
+	for (unsigned i = 0; i < 1024U >> writer_calls; i++)
+		put(RECORDS + i, 9000 + writer_calls);
+	put(writer_calls, 0);
+}
+
+START_TEST(the_writer_pauses_only_for_its_last_writes)
+{
+	struct store_info info;
+
+	ck_assert_int_eq(compact_beside(write_less), 0);
+	ck_assert_uint_gt(writer_calls, 2);
+	ck_assert_uint_le(pause_bytes, 2 << 20);
+	ck_assert_int_eq(store_verify(path, true, &info, NULL), 0);
+	ck_assert_int_eq(get(RECORDS + 255), 0);
+	ck_assert_int_eq(get(writer_calls), TALLY_ENOTFOUND);
+}
+END_TEST
+
+static void overwrite_unnoticed(void)
+{
+	put(7, 41);
+	tally_buf_reset(&s->key_log.keys);
+}
+
+/* The sum of checksums does not cover this record. */
+static void add_metadata_unnoticed(void)
+{
+	ck_assert_int_eq(
+	    store_set_anchor(s, (uint8_t[STORE_ANCHOR_LEN]){1}), 0);
+	tally_buf_reset(&s->key_log.keys);
+}
+
+static void write_too_fast(void)
+{
+	put(7, 41);
+	s->key_log.work_bytes += STORE_TXN_SOFT_MAX;
+}
+
+static void fill_the_key_log(void)
+{
+	s->key_log.keys.limit = 20;
+	put(7, 41);
+}
+
+static void cancel(void)
+{
+	put(7, 41);
+	cancellation = TALLY_EINTR;
+}
+
+static void compact_twice(void)
+{
+	ck_assert_int_eq(store_compact(s, NULL), TALLY_EBUSY);
+	cancel();
+}
+
+START_TEST(a_failed_compaction_discards_only_its_copy)
+{
+	static const struct {
+		void (*writes)(void);
+		int err;
+	} cases[] = {{overwrite_unnoticed, TALLY_ESTALE},
+	    {add_metadata_unnoticed, TALLY_ESTALE},
+	    {write_too_fast, TALLY_ETOOBIG}, {fill_the_key_log, TALLY_ETOOBIG},
+	    {cancel, TALLY_EINTR}, {compact_twice, TALLY_EINTR}};
+	char copy[PATH_MAX];
+	struct store_info info;
+
+	(void)snprintf(copy, sizeof(copy), "%s/compact/data.mdb", dir);
+	for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+		const ino_t before = file_number();
+
+		ck_assert_int_eq(compact_beside(cases[i].writes), cases[i].err);
+		ck_assert_uint_eq(file_number(), before);
+		ck_assert_int_lt(access(copy, F_OK), 0);
+		put(7, 40);
+		ck_assert_ptr_null(s->key_log.keys.p);
+		ck_assert_int_eq(compact_beside(write_less), 0);
+		ck_assert_int_eq(store_verify(path, true, &info, NULL), 0);
+	}
+	ck_assert_int_eq(last_fault, -1);
+}
+END_TEST
+
+static int on_bytes(const void *p, size_t len, void *file)
+{
+	return fwrite(p, 1, len, file) == len ? 0 : TALLY_EIO;
+}
+
+/* The snapshot has the same records, so only its index tells it apart. */
+static void install_a_snapshot(void)
+{
+	char name[PATH_MAX];
+	struct store_txn *t;
+	FILE *file;
+
+	ck_assert_int_eq(store_begin_write(s, &t), 0);
+	store_state(t)->applied_index = 9;
+	ck_assert_int_eq(store_commit(t), 0);
+	(void)snprintf(name, sizeof(name), "%s/" STORE_NEW_DIR, dir);
+	ck_assert_int_eq(mkdir(name, 0700), 0);
+	(void)snprintf(
+	    name, sizeof(name), "%s/" STORE_NEW_DIR "/data.mdb", dir);
+	file = fopen(name, "w");
+	ck_assert_int_eq(store_copy(s, true, on_bytes, file), 0);
+	ck_assert_int_eq(fclose(file), 0);
+	ck_assert_int_eq(store_swap(s, 0, NULL), 0);
+	tally_buf_reset(&s->key_log.keys);
+}
+
+START_TEST(a_compaction_does_not_replace_a_new_snapshot)
+{
+	struct store_info info;
+
+	ck_assert_int_eq(compact_beside(install_a_snapshot), TALLY_EBUSY);
+	ck_assert_int_eq(store_verify(path, true, &info, NULL), 0);
+	ck_assert_uint_eq(info.state.applied_index, 9);
 }
 END_TEST
 
@@ -330,7 +495,10 @@ int main(void)
 	    zeroed_catalog_is_corruption, verified_file_is_safe_to_read,
 	    compaction_preserves_state_and_open_readers,
 	    oversized_page_count_is_corruption, unreadable_page_is_corruption,
-	    corrupt_store_is_not_compacted};
+	    corrupt_store_is_not_compacted,
+	    the_writer_pauses_only_for_its_last_writes,
+	    a_failed_compaction_discards_only_its_copy,
+	    a_compaction_does_not_replace_a_new_snapshot};
 
 	return RUN_TESTS_WITHIN("store_integrity", on_open, on_close, tests);
 }
