@@ -199,7 +199,10 @@ static void on_tick(void *arg)
 	if (cl->is_stopped)
 		return;
 	cluster_forward_tick(cl, now);
-	if (now - cl->status_ms < CLUSTER_STATUS_MS)
+	/* Each step of a join waits for a status, so it exchanges one with
+	 * every tick. */
+	if (now - cl->status_ms < CLUSTER_STATUS_MS &&
+	    !cluster_is_joining(&cl->state))
 		return;
 	cl->status_ms = now;
 	/* The first step updates the members and roles that the others use, and

@@ -200,6 +200,7 @@ static int repair_fetch(
 	    .store = o->scratch,
 	    .data_dir = scratch,
 	    .min_free_bytes = o->conf->min_free_bytes,
+	    .is_repair = true,
 	    .on_full = on_full,
 	    .arg = o};
 	struct search search = {0};

@@ -85,6 +85,10 @@ static void client_fail(struct snapshot *c, int err, const char *text)
 	    F_STR("error", tally_err_name(err)), F_U64("bytes", cl->written),
 	    F_END);
 	metrics_add(METRIC_COPIES_FAILED, 1);
+	/* The source must notice if its own store is corrupt, and on_full may
+	 * delete files only for an intact replacement. */
+	if (err == TALLY_ECORRUPT || (err == TALLY_EFULL && c->opts.on_full))
+		cl->wants_verified = true;
 	client_reset(c);
 	client_move(c, SNAPSHOT_IDLE);
 	cl->retry_ms =
@@ -159,10 +163,6 @@ static int on_write(struct job *j)
 		part_discard(j->arg);
 	if (err)
 		return err;
-	if (p->hashed == w->offset) {
-		(void)crypto_generichash_update(&p->hash, w->bytes, w->len);
-		p->hashed += w->len;
-	}
 	/* Start writeback now to shorten the final sync. */
 	(void)sync_file_range(
 	    p->fd, (off_t)w->offset, (off_t)w->len, SYNC_FILE_RANGE_WRITE);
@@ -346,6 +346,7 @@ static void on_swapped(void *arg)
 		metrics_add(METRIC_COPIES_FETCHED, 1);
 		client_release(c);
 		cl->has_part = false;
+		cl->wants_verified = false;
 		client_reset(c);
 		client_move(c, SNAPSHOT_IDLE);
 	}
@@ -372,14 +373,13 @@ static void on_swap(int err, uint64_t index, void *arg)
 struct client_check {
 	struct job job;
 	struct snapshot_part *part;
-	struct msg_snapshot offer;
 };
 
 static int check_publish(struct snapshot *c, int fd)
 {
 	const struct tally_path part = data_dir_path(c->new_dir, "part");
 	struct store_state state;
-	int err = store_copy_state(c->opts.store, part.s, &state);
+	int err = store_copy_state(c->opts.store, part.s, true, &state);
 
 	if (!err &&
 	    (fsync(fd) < 0 ||
@@ -394,20 +394,11 @@ static int check_publish(struct snapshot *c, int fd)
 static int on_check(struct job *j)
 {
 	struct client_check *k = list_of(j, struct client_check, job);
-	struct snapshot_part *p = k->part;
-	uint8_t hash[MSG_HASH_LEN];
-	int err = 0;
+	int err;
 
 	if (job_is_cancelled(&j->progress))
 		return TALLY_EINTR;
-	if (p->hashed == k->offer.size)
-		(void)crypto_generichash_final(&p->hash, hash, sizeof(hash));
-	else
-		err = snapshot_hash_file(j->arg, p->fd, k->offer.size, hash);
-	if (!err && memcmp(hash, k->offer.hash, sizeof(hash)) != 0)
-		err = TALLY_ECORRUPT;
-	if (!err)
-		err = check_publish(j->arg, p->fd);
+	err = check_publish(j->arg, k->part->fd);
 	/* After a failed sync the page cache cannot be trusted. */
 	if (err && err != TALLY_EINTR)
 		part_discard(j->arg);
@@ -447,7 +438,6 @@ static void client_check(struct snapshot *c)
 	k->job.done = on_checked;
 	k->part = c->client.part;
 	k->part->refs++;
-	k->offer = c->client.offer;
 	snapshot_submit(c, SNAPSHOT_LONG, &k->job);
 }
 
@@ -497,8 +487,7 @@ static bool part_matches_offer(const struct client_prepare *p)
 
 	if (!part_id_read(p->job.arg, &source, &old) || source != p->source)
 		return false;
-	return old.id == p->offer.id && old.size == p->offer.size &&
-	       memcmp(old.hash, p->offer.hash, sizeof(old.hash)) == 0;
+	return old.id == p->offer.id && old.size == p->offer.size;
 }
 
 /* Find the resume offset. A partial file of another snapshot is truncated. */
@@ -541,7 +530,7 @@ static int on_prepare(struct job *j)
 	if (!err)
 		err = snapshot_check_space(
 		    c, c->new_dir, p->offer.size - p->have);
-	if (err == TALLY_EFULL && c->opts.on_full) {
+	if (err == TALLY_EFULL && c->opts.on_full && p->offer.is_verified) {
 		c->opts.on_full(c->opts.arg);
 		err = snapshot_check_space(
 		    c, c->new_dir, p->offer.size - p->have);
@@ -587,10 +576,9 @@ static void client_prepare(struct snapshot *c)
 
 	client_move(c, SNAPSHOT_PREPARING);
 	cl->has_part = true;
-	cl->part = tally_new_aligned(struct snapshot_part);
+	cl->part = tally_new(struct snapshot_part);
 	cl->part->fd = -1;
 	cl->part->refs = 2;
-	(void)crypto_generichash_init(&cl->part->hash, NULL, 0, MSG_HASH_LEN);
 	p->job.run = on_prepare;
 	p->job.done = on_prepared;
 	p->part = cl->part;
@@ -634,7 +622,8 @@ static void on_opened(int err, struct tally_bytes body, void *arg)
 static void client_begin(struct snapshot *c, uint64_t leader_id, uint64_t index)
 {
 	struct snapshot_client *cl = &c->client;
-	struct msg_snapshot want = {.index = index};
+	struct msg_snapshot want = {.index = index,
+	    .is_verified = cl->wants_verified || c->opts.is_repair};
 	struct tally_buf body = tally_buf(PART_ID_MAX);
 
 	if (leader_id == cl->source)

@@ -43,14 +43,19 @@ static void server_leave(struct snapshot_file *f, uint64_t peer_id)
 		}
 }
 
-/* Register the peer as a user of f, and of no other snapshot. */
-static int server_use(
-    struct snapshot *c, struct snapshot_file *f, uint64_t peer_id)
+static void server_leave_all(struct snapshot *c, uint64_t peer_id)
 {
 	list_each(n, &c->server.files)
 	{
 		server_leave(list_of(n, struct snapshot_file, node), peer_id);
 	}
+}
+
+/* Register the peer as a user of f, and of no other snapshot. */
+static int server_use(
+    struct snapshot *c, struct snapshot_file *f, uint64_t peer_id)
+{
+	server_leave_all(c, peer_id);
 	if (f->nusers == MSG_MEMBERS_MAX)
 		return TALLY_EBUSY;
 	f->users[f->nusers++] = peer_id;
@@ -60,15 +65,16 @@ static int server_use(
 static void server_reply_open(
     struct snapshot *c, struct snapshot_file *f, struct transport_req *r)
 {
-	struct msg_snapshot m = {
-	    .index = f->index, .id = f->number, .size = f->size};
+	struct msg_snapshot m = {.index = f->index,
+	    .id = f->number,
+	    .size = f->size,
+	    .is_verified = f->is_verified};
 	struct tally_buf body = tally_buf(OPEN_REPLY_MAX);
 
 	if (server_use(c, f, r->peer_id)) {
 		server_refuse(r, TALLY_EBUSY);
 		return;
 	}
-	memcpy(m.hash, f->hash, sizeof(m.hash));
 	msg_snapshot_encode(&m, &body);
 	f->used_ms = tally_clock_mono_ms();
 	transport_reply(r, 0, tally_buf_bytes(&body));
@@ -118,7 +124,6 @@ struct create_job {
 	struct job job;
 	struct snapshot_file *file;
 	uint64_t checked; /* free space was checked up to this size */
-	crypto_generichash_state hash;
 };
 
 static int on_bytes(const void *p, size_t len, void *arg)
@@ -139,7 +144,6 @@ static int on_bytes(const void *p, size_t len, void *arg)
 	if (err)
 		return err;
 	m->file->size += len;
-	(void)crypto_generichash_update(&m->hash, p, len);
 	return 0;
 }
 
@@ -148,7 +152,6 @@ static int make_try(struct create_job *m, bool is_compact)
 	const struct snapshot *c = m->job.arg;
 
 	m->file->size = m->checked = 0;
-	(void)crypto_generichash_init(&m->hash, NULL, 0, MSG_HASH_LEN);
 	return store_copy(c->opts.store, is_compact, on_bytes, m);
 }
 
@@ -174,15 +177,14 @@ static int on_make(struct job *j)
 					      : make_try(m, false);
 	}
 	if (!err)
-		err = store_copy_state(c->opts.store, f->path, &st);
+		err = store_copy_state(
+		    c->opts.store, f->path, f->is_verified, &st);
 	if (err == TALLY_ECORRUPT)
 		store_report_corruption(
 		    STORE_FAULT_FILE, "a new snapshot failed verification");
-	if (err)
-		return err;
-	f->index = st.applied_index;
-	(void)crypto_generichash_final(&m->hash, f->hash, sizeof(f->hash));
-	return 0;
+	if (!err)
+		f->index = st.applied_index;
+	return err;
 }
 
 static void on_made(struct job *j)
@@ -222,10 +224,10 @@ static void on_made(struct job *j)
 	free(m);
 }
 
-static struct snapshot_file *server_make(struct snapshot *c)
+static struct snapshot_file *server_make(struct snapshot *c, bool is_verified)
 {
 	struct snapshot_file *f = tally_new(struct snapshot_file);
-	struct create_job *m = tally_new_aligned(struct create_job);
+	struct create_job *m = tally_new(struct create_job);
 	char name[40];
 
 	randombytes_buf(&f->number, sizeof(f->number));
@@ -234,6 +236,7 @@ static struct snapshot_file *server_make(struct snapshot *c)
 	f->fd = -1;
 	f->since_ms = tally_clock_mono_ms();
 	f->njobs = 1;
+	f->is_verified = is_verified;
 	list_init(&f->waiting);
 	list_add_tail(&c->server.files, &f->node);
 	c->server.nfiles++;
@@ -259,14 +262,22 @@ static struct snapshot_file *server_find(struct snapshot *c, uint64_t number)
 	return NULL;
 }
 
-/* Return the requested snapshot, else the newest that is recent enough or still
- * being created, else NULL. */
+static bool server_suits(
+    const struct snapshot_file *f, const struct msg_snapshot *want)
+{
+	if (want->is_verified && !f->is_verified)
+		return false;
+	return !f->is_ready || f->index >= want->index;
+}
+
+/* Return the requested snapshot if it suits, else the newest that does, else
+ * NULL. */
 static struct snapshot_file *server_pick(
     struct snapshot *c, const struct msg_snapshot *want)
 {
 	struct snapshot_file *best = server_find(c, want->id);
 
-	if (best && best->index >= want->index)
+	if (best && server_suits(best, want))
 		return best;
 	best = NULL;
 	list_each(n, &c->server.files)
@@ -274,7 +285,7 @@ static struct snapshot_file *server_pick(
 		struct snapshot_file *f =
 		    list_of(n, struct snapshot_file, node);
 
-		if (!f->is_ready || f->index >= want->index)
+		if (server_suits(f, want))
 			best = f;
 	}
 	return best;
@@ -299,8 +310,11 @@ static void server_get(struct snapshot *c, struct transport_req *r,
 		server_refuse(r, err);
 		return;
 	}
-	if (!f)
-		f = server_make(c);
+	if (!f) {
+		/* The disk may not have space for its last snapshot too. */
+		server_leave_all(c, r->peer_id);
+		f = server_make(c, want->is_verified);
+	}
 	w = tally_new(struct snapshot_wait);
 	w->req = r;
 	w->want = *want;

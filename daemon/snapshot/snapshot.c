@@ -6,7 +6,6 @@
 
 #include <dirent.h>
 #include <errno.h>
-#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -62,34 +61,6 @@ int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more)
 	return tally_file_free_bytes(dir) < more + c->opts.min_free_bytes
 		   ? TALLY_EFULL
 		   : 0;
-}
-
-int snapshot_hash_file(
-    struct snapshot *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN])
-{
-	uint8_t *buf = tally_alloc(SNAPSHOT_READ_MAX);
-	crypto_generichash_state hash;
-	uint64_t at = 0;
-	int err = 0;
-
-	(void)crypto_generichash_init(&hash, NULL, 0, MSG_HASH_LEN);
-	while (!err && at < size) {
-		ssize_t n = pread(fd, buf, SNAPSHOT_READ_MAX, (off_t)at);
-
-		if (n < 0)
-			err = tally_err_from_errno(errno);
-		else if (n == 0)
-			err = TALLY_ECORRUPT;
-		else if (atomic_load(&c->cancel))
-			err = TALLY_EINTR;
-		else
-			(void)crypto_generichash_update(
-			    &hash, buf, (unsigned long long)n);
-		at += n > 0 ? (uint64_t)n : 0;
-	}
-	(void)crypto_generichash_final(&hash, out, MSG_HASH_LEN);
-	free(buf);
-	return err;
 }
 
 /* --- start and stop */

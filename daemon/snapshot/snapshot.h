@@ -11,6 +11,10 @@
  * snapshot is removed when its last user closes it or opens another, or after
  * SNAPSHOT_KEEP_MS without a read.
  *
+ * The receiver verifies every snapshot. The source does so too only on request,
+ * which the receiver makes for a repair, and after a snapshot was corrupt or
+ * did not fit.
+ *
  * The peer thread owns all state. Two workers do the file I/O, one for short
  * and one for long jobs.
  */
@@ -51,6 +55,7 @@ struct snapshot_opts {
 	uint64_t min_free_bytes; /* disk space to leave free */
 	unsigned keep_ms;        /* 0 = SNAPSHOT_KEEP_MS */
 	unsigned full_ms;        /* 0 = SNAPSHOT_FULL_MS */
+	bool is_repair; /* the source may be corrupt too, so it must verify */
 	/* Called on a worker if a verified snapshot is on offer but does not
 	 * fit; may delete files that it makes obsolete. May be NULL. */
 	void (*on_full)(const void *arg);

@@ -7,7 +7,6 @@
 #define TALLY_DAEMON_SNAPSHOT_SNAPSHOT_PRIV_H
 
 #include <pthread.h>
-#include <sodium.h>
 #include <stdatomic.h>
 
 #include "base/job.h"
@@ -25,10 +24,10 @@ struct snapshot_file {
 	uint64_t number; /* random identifier */
 	uint64_t index;
 	uint64_t size;
-	uint8_t hash[MSG_HASH_LEN];
 	char *path;
 	int fd;
 	bool is_ready;
+	bool is_verified; /* or will be, before it is ready */
 	int64_t since_ms;
 	int64_t used_ms;
 	uint64_t users[MSG_MEMBERS_MAX]; /* ids of the peers that opened it */
@@ -59,9 +58,6 @@ enum snapshot_state {
 struct snapshot_part {
 	int fd;
 	unsigned refs;
-	/* Running hash, unless the transfer was resumed. Workers only. */
-	uint64_t hashed;
-	crypto_generichash_state hash;
 };
 
 struct snapshot_slot {
@@ -85,8 +81,9 @@ struct snapshot_client {
 	struct snapshot_slot slots[SNAPSHOT_READS];
 	int64_t since_ms;
 	int64_t progress_ms;
-	int64_t retry_ms; /* earliest retry after a failure */
-	bool has_part;    /* a partial file may exist */
+	int64_t retry_ms;    /* earliest retry after a failure */
+	bool has_part;       /* a partial file may exist */
+	bool wants_verified; /* see client_fail */
 	struct snapshot_swap *swap;
 };
 
@@ -126,9 +123,6 @@ void snapshot_submit(
     struct snapshot *c, enum snapshot_pool pool, struct job *j);
 /* Fail with TALLY_EFULL if writing more bytes would violate min_free_bytes. */
 int snapshot_check_space(struct snapshot *c, const char *dir, uint64_t more);
-/* Hash size bytes of fd. Fails with TALLY_EINTR at shutdown. */
-int snapshot_hash_file(
-    struct snapshot *c, int fd, uint64_t size, uint8_t out[MSG_HASH_LEN]);
 
 void snapshot_server_tick(struct snapshot *c, int64_t now_ms);
 void snapshot_server_close(struct snapshot *c);

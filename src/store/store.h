@@ -211,9 +211,9 @@ int store_compact(
 typedef int (*store_copy_fn)(const void *p, size_t len, void *arg);
 int store_copy(struct store *s, bool is_compact, store_copy_fn fn,
     void *arg) TALLY_MUST_CHECK;
-/* Verify a snapshot file and read its counters. Fails with TALLY_ECORRUPT if
- * it is invalid or belongs to another cluster than s. */
-int store_copy_state(struct store *s, const char *path,
+/* Verify a snapshot file as store_verify does, and read its counters. Fails
+ * with TALLY_ECORRUPT if it is invalid or belongs to another cluster than s. */
+int store_copy_state(struct store *s, const char *path, bool is_full,
     struct store_state *out) TALLY_MUST_CHECK;
 /* Subdirectory in which the caller of store_swap places a synced data.mdb.
  * store_open removes a leftover one. */

@@ -187,7 +187,7 @@ int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
 
 /* --- inspecting a snapshot */
 
-static int swap_inspect(
+int store_copy_state(
     struct store *s, const char *path, bool is_full, struct store_state *out)
 {
 	struct store_info info;
@@ -200,11 +200,6 @@ static int swap_inspect(
 		return TALLY_ECORRUPT;
 	*out = info.state;
 	return err;
-}
-
-int store_copy_state(struct store *s, const char *path, struct store_state *out)
-{
-	return swap_inspect(s, path, true, out);
 }
 
 /* --- installing a snapshot */
@@ -302,7 +297,7 @@ int store_swap(struct store *s, uint64_t index, struct tally_errmsg *msg)
 	char *file = tally_format("%s/%s", dir, "data.mdb");
 	struct store_env *e = NULL;
 	struct store_state st;
-	int err = swap_inspect(s, file, false, &st);
+	int err = store_copy_state(s, file, false, &st);
 
 	if (err == TALLY_EIO)
 		err = TALLY_EAGAIN;

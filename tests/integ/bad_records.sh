@@ -63,10 +63,11 @@ test_a_sole_voter_uses_its_standby() {
 	was_replaced 1 key
 }
 
-test_a_corrupt_store_is_not_sent_as_a_snapshot() {
+test_a_corrupt_store_is_not_installed_as_a_snapshot() {
 	start_node 1
 	corrupt key 1
 	launch 2 --join "$(peer 1)"
+	logged 2 'the snapshot is corrupt'
 	logged 1 'a new snapshot failed verification'
 	logged 1 'tally recover'
 	not grep -rqa key=9 "$work/n2/data"

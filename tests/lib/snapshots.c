@@ -106,6 +106,7 @@ void copies_start(unsigned id)
 	    .min_free_bytes = m->min_free_bytes,
 	    .keep_ms = m->keep_ms,
 	    .full_ms = m->full_ms,
+	    .on_full = m->on_full,
 	};
 	struct tally_errmsg msg;
 

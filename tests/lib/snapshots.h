@@ -44,6 +44,7 @@ struct member {
 	uint64_t min_free_bytes;
 	unsigned keep_ms;
 	unsigned full_ms;
+	void (*on_full)(const void *arg);
 };
 
 extern struct member copies_members[COPIES_NODES];

@@ -556,7 +556,7 @@ void msg_snapshot_encode(const struct msg_snapshot *m, struct tally_buf *out)
 	tally_buf_le64(out, m->index);
 	tally_buf_le64(out, m->id);
 	tally_buf_le64(out, m->size);
-	tally_buf_put(out, m->hash, MSG_HASH_LEN);
+	tally_buf_u8(out, m->is_verified);
 }
 
 int msg_snapshot_decode(struct tally_bytes in, struct msg_snapshot *out)
@@ -570,7 +570,7 @@ int msg_snapshot_decode(struct tally_bytes in, struct msg_snapshot *out)
 	m.index = rd_le64(&r);
 	m.id = rd_le64(&r);
 	m.size = rd_le64(&r);
-	msg_get_raw(&r, m.hash, MSG_HASH_LEN);
+	m.is_verified = msg_get_bool(&r);
 	err = msg_tail(&r);
 	if (!err)
 		*out = m;

@@ -225,7 +225,7 @@ struct msg_snapshot {
 	uint64_t index; /* request: minimum; response: actual */
 	uint64_t id;    /* snapshot handle; in a request, the one to resume */
 	uint64_t size;
-	uint8_t hash[MSG_HASH_LEN]; /* BLAKE2b-256 of the whole snapshot */
+	bool is_verified; /* by the source; in a request, it must be */
 };
 
 struct msg_range {

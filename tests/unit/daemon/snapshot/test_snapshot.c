@@ -277,7 +277,8 @@ START_TEST(corrupt_snapshot_is_not_used)
 	RUN_MUST(unlinkat(dir, data, AT_REMOVEDIR) == 0 && close(dir) == 0);
 	fetch(COPIES_LEADER, 300);
 	expect_equal(copies_leader);
-	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
+	/* The source has verified the second, and offered it twice. */
+	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 2);
 }
 END_TEST
 
@@ -322,6 +323,29 @@ START_TEST(no_space_at_the_client)
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 1);
 	copies_fill(copies_follower, 11, 300);
 	expect_equal(copies_leader);
+}
+END_TEST
+
+static _Atomic uint64_t made_when_full;
+
+static void on_full(const void *arg)
+{
+	(void)arg;
+	if (!made_when_full)
+		made_when_full = metrics_get(METRIC_COPIES_MADE);
+}
+
+START_TEST(only_a_verified_snapshot_justifies_deleting_files)
+{
+	copies_stop(COPIES_FOLLOWER);
+	copies_follower->min_free_bytes = 1ULL << 60;
+	copies_follower->full_ms = 1;
+	copies_follower->on_full = on_full;
+	copies_start(COPIES_FOLLOWER);
+	copies_fill(copies_leader, 1, 10);
+	COPIES_UNTIL((snapshot_fetch(copies_follower->copy, COPIES_LEADER, 10),
+	    made_when_full != 0));
+	ck_assert_uint_eq(made_when_full, 2); /* the first is not verified */
 }
 END_TEST
 
@@ -426,8 +450,9 @@ int main(void)
 	    corrupt_snapshot_is_not_used, another_leader_takes_over,
 	    disk_fills_midway,
 #endif
-	    no_space_at_the_client, transfer_blocks_neither_node,
-	    either_may_stop_at_any_time};
+	    no_space_at_the_client,
+	    only_a_verified_snapshot_justifies_deleting_files,
+	    transfer_blocks_neither_node, either_may_stop_at_any_time};
 
 	if (sodium_init() < 0)
 		return 1;

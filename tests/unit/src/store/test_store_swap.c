@@ -181,7 +181,7 @@ START_TEST(copy_holds_the_state)
 	char hex[2][STATE_HASH_HEX_LEN];
 
 	fetch(leader);
-	ck_assert_int_eq(store_copy_state(s, file, &st), 0);
+	ck_assert_int_eq(store_copy_state(s, file, true, &st), 0);
 	ck_assert_uint_eq(st.applied_index, 7);
 	ck_assert_int_eq(store_begin_read(leader, &t), 0);
 	state_hash_hex(&store_state(t)->hash, hex[0]);

@@ -155,11 +155,11 @@ static void put_all(void)
 	struct msg_member member = a_member();
 	struct msg_join join = a_join();
 	struct msg_joined joined = a_joined();
-	struct msg_snapshot copy = {.index = 0x91, .id = 0x92, .size = 0x93};
+	struct msg_snapshot copy = {
+	    .index = 0x91, .id = 0x92, .size = 0x93, .is_verified = true};
 	struct msg_range range = {0x94, 0x95, 0x96};
 	size_t begin;
 
-	memset(copy.hash, 0xd0, sizeof(copy.hash));
 	msg_status_encode(&status, &b);
 	msg_read_encode(&read, &b);
 	msg_term_encode(0x83, &b);
