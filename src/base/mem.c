@@ -24,14 +24,6 @@ void *tally_alloc(size_t size)
 	return p;
 }
 
-void *tally_alloc_aligned(size_t align, size_t size)
-{
-	void *p = aligned_alloc(align, size);
-
-	tally_assert(p && "out of memory");
-	return memset(p, 0, size);
-}
-
 void *tally_realloc(void *p, size_t size)
 {
 	void *q = realloc(p, size ? size : 1);

@@ -23,12 +23,6 @@ char *tally_memdup(const void *p, size_t len);
 char *tally_format(const char *fmt, ...) TALLY_PRINTF(1, 2);
 #define tally_new(type) ((type *)tally_alloc(sizeof(type)))
 
-/* Allocate zeroed memory for an over-aligned type; never returns NULL. align
- * must be a power of two that divides size. */
-void *tally_alloc_aligned(size_t align, size_t size);
-#define tally_new_aligned(type)                                                \
-	((type *)tally_alloc_aligned(_Alignof(type), sizeof(type)))
-
 /* Allocate uninitialized memory; returns NULL on failure. */
 void *tally_try_alloc(size_t size) TALLY_MUST_CHECK;
 void *tally_try_realloc(void *p, size_t size) TALLY_MUST_CHECK;

@@ -1,7 +1,8 @@
 # Cluster tests, with each node in its own network namespace.
 dist_check_SCRIPTS += %D%/chaos.sh %D%/intruder.sh %D%/ipv6.sh %D%/restart_all.sh \
 	%D%/locked_counter.sh %D%/replace_all.sh %D%/slow_joiner.sh %D%/slow_link.sh \
-	%D%/stale.sh %D%/test_network.py %D%/test_recipes.py %D%/test_undo.py
+	%D%/stale.sh %D%/test_network.py %D%/test_recipes.py %D%/test_revert_batches.py \
+	%D%/test_undo.py
 EXTRA_DIST += %D%/network_client.py %D%/network_site.py %D%/undo_checks.py %D%/undo_client.py \
 	%D%/undo_model.py %D%/undo_writes.py
 check_tools += %D%/history %D%/lincheck %D%/network_client %D%/wire

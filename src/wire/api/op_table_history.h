@@ -128,7 +128,7 @@ OP(revert,
         "An entry that was changed again later is a conflict, which refuses the revert. "
         "A word that is a number or a range is a revision; write 4710/ for a path of that name.",
     .result = "{since_revision?, until_revision?, edits?: [string], "
-        "command?: bytes, batches?, first_revision?, resumed_revision?, warning?: string, "
+        "command?: bytes, batches?: integer, first_revision?, resumed_revision?, warning?: string, "
         "recent?: {since_revision, until_revision, command?: bytes}, "
         UNDO_RESULT
         "}; only a preview has changes, refusal and the command that confirms it; "

@@ -1,0 +1,314 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A large revert runs in batches, beside other writers and through interruptions.
+
+Most tests make the batches small, so that a few hundred keys are large. That their result equals
+the atomic one for any tree is the subject of unit/src/fsm/test_fsm_undo_search.c."""
+import json
+import os
+import random
+import re
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+from tallytest import Client, Cluster, Node, seed, wait_for
+from tallytest.process import environment
+
+SMALL = {"TEST_BATCH_ENTRIES": "4"}
+PAIRS = 300
+USER = 54321
+
+
+def start_small(sandbox, config=None):
+    node = Node(sandbox, env=SMALL, config=config).start()
+    node.key_file()  # this takes revisions
+    return node
+
+
+@pytest.fixture
+def small(sandbox):
+    return start_small(sandbox)
+
+
+def write(client, values):
+    """Set keys in one revision, or delete those whose value is None. Return the revision."""
+    steps = [{"op": "delete", "key": key} if value is None else {"op": "set", "key": key, "value": value}
+             for key, value in values.items()]
+    return client.expect(200, "POST", "txn", {"then": steps}).revision
+
+
+def fill(client, value, count=40, top="d"):
+    """Write one key in each revision, and return the last of these."""
+    return [write(client, {f"{top}/{n:03}": value}) for n in range(count)][-1]
+
+
+def contents(node, *options):
+    records = map(json.loads, node.tally("dump", *options).out.splitlines())
+    return {r["key"]: r["value"] for r in records if "value" in r}
+
+
+def revision(node):
+    return node.api.expect(200, "GET", "history/status").json["revision"]
+
+
+def run_undo(node, text, **options):
+    command = re.search(r"to undo this: tally (revert .*? --yes)|`tally (revert .*? --yes)` undoes", text)
+    return node.tally(*shlex.split(command[1] or command[2]), **options)
+
+
+def test_the_preview_says_whether_it_is_atomic(small):
+    before = fill(small.api, "old")
+    few = fill(small.api, "new", 4)
+    assert "would revert: 0 added, 4 changed" in small.tally("revert", "--since", before, "--dry-run").out
+    fill(small.api, "new")
+    preview = small.tally("revert", "--since", few, "--dry-run").out
+    assert "would revert in 10 batches, not atomically: 0 added, 40 changed" in preview
+    assert "first_revision" not in small.tally("--json", "revert", "--since", revision(small) - 4, "--yes").json
+
+
+def test_many_changes_of_few_entries_stay_atomic(small):
+    before = fill(small.api, "old", 3)
+    for n in range(20):
+        last = fill(small.api, str(n), 3)
+    assert small.tally("--json", "revert", "--since", before, "--yes").json["revision"] == last + 1
+    assert set(contents(small).values()) == {"old"}
+
+
+def test_the_batches_are_one_edit(small):
+    fill(small.api, "old")
+    small.tally("delete", "-r", "--yes", "d")
+    before = fill(small.api, "new")
+    result = small.tally("--json", "revert", "--since", before - 40, "--yes", "--id", "once").json
+    assert (result["first_revision"], result["removed"]) == (before + 1, 40)
+    rows = {row.split()[0] for row in small.tally("history", "--since", before).out.splitlines()}
+    assert rows == {f"{before + 1}-{result['revision']}"}
+    again = small.tally("--json", "revert", "--since", before - 40, "--yes", "--id", "once").json
+    assert (again["undo"], revision(small)) == (result["undo"], result["revision"])
+    small.tally("revert", "d", "--yes")
+    assert list(contents(small).values()) == ["new"] * 40
+
+
+@pytest.mark.parametrize("obstacle", ["conflict", "lock", "quota", "store"])
+def test_an_obstacle_to_the_last_batch_stops_the_first(sandbox, obstacle):
+    node = start_small(sandbox, {"max_store_bytes": "1M"} if obstacle == "store" else None)
+    before = fill(node.api, "x" * 20000)
+    write(node.api, {"d/new": "1"})
+    last = fill(node.api, None)
+    if obstacle == "conflict":
+        write(node.api, {"d/000": "later"})
+    elif obstacle == "lock":
+        hold_lock(sandbox, node, "d/new")
+    elif obstacle == "quota":
+        node.tally("limits", "entries=39", on_socket=True)
+    else:
+        fill(node.api, "y" * 20000, 15, "other")
+    start = revision(node)
+    refusal = node.tally("revert", "d", "--since", before, "--until", last, "--yes", status=None)
+    assert refusal.status and "nothing was reverted" in refusal.err and revision(node) == start, refusal
+
+
+def hold_lock(sandbox, node, key):
+    ready, fifo = sandbox.dir / "locked", sandbox.dir / "fifo"
+    os.mkfifo(fifo)
+    sandbox.spawn("tally", "-s", node.socket, "lock", key, "--", "sh", "-c", f"touch {ready}; exec cat {fifo}",
+                  log="job")
+    wait_for(ready.exists, "the lock")
+
+
+def test_the_quota_must_hold_between_the_batches(small):
+    """Going back passes through a state with both directories, which no longer fits."""
+    before = fill(small.api, "old", top="a")
+    fill(small.api, "new", top="b")
+    fill(small.api, None, top="a")
+    small.tally("limits", "entries=50", on_socket=True)
+    assert "would revert: 40 added" in small.tally("revert", "--since", before, "--dry-run").out
+    small.tally("revert", "--since", before, "--yes")
+    assert list(contents(small).values()) == ["old"] * 40
+
+
+def test_the_batches_do_not_push_their_targets_out_of_the_history(small):
+    before = fill(small.api, "a" * 20000)
+    fill(small.api, "b" * 20000)
+    small.tally("history", "limits", "--bytes", "1200K", "--yes", on_socket=True)
+    small.tally("revert", "--since", before, "--yes")
+    assert list(contents(small).values()) == ["a" * 20000] * 40
+
+
+def test_the_undo_in_all_tenants_covers_only_the_batches(sandbox, small):
+    small.tally("tenant", "create", "other", on_socket=True)
+    clients = small.api, small.client(tenant="other")
+    before = max(fill(client, "old", PAIRS) for client in clients)
+    for client in clients:
+        fill(client, "new", PAIRS)
+    revert = start_tally(sandbox, {"TALLY_SOCKET": small.socket}, "revert", "--all-tenants", "--since", before, "--yes")
+    written = write_during(revert, small, revision(small), lambda n: write(clients[1], {f"beside/{n}": "kept"}))
+    run_undo(small, revert.stdout.read(), on_socket=True)
+    values = list(contents(small, "-t", "other").values())
+    assert (values.count("new"), values.count("kept")) == (PAIRS, written)
+
+
+@pytest.mark.root
+def test_a_user_fills_the_read_only_directory_that_an_earlier_batch_has_made(small):
+    small.admit_all_users()
+    user = small.client(uid=USER)
+    user.expect(200, "POST", "fs/mkdir?path=d")
+    fill(user, "old")
+    before = user.expect(200, "POST", "fs/setattr?path=d&perm=555").revision
+    user.expect(200, "POST", "fs/setattr?path=d&perm=755")
+    fill(user, None)
+    user.expect(200, "POST", "fs/rmdir?path=d")
+    assert user.expect(200, "POST", f"revert?path=d&since={before}&yes=true").json["added"] == 41
+    assert len(contents(small)) == 40
+
+
+# --- Interruptions
+
+
+def start_tally(sandbox, env, *arguments):
+    process = subprocess.Popen(["tally", *map(str, arguments)], env=environment(env), text=True,
+                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    sandbox.enter_context(process)
+    sandbox.callback(process.kill)
+    return process
+
+
+def await_batch(revert, node, start):
+    """Return as soon as there is a revision after start, or the revert has ended."""
+    while revision(node) == start and revert.poll() is None:
+        pass
+
+
+def write_during(revert, node, start, step):
+    await_batch(revert, node, start)
+    count = 0
+    while revert.poll() is None:
+        step(count)
+        count += 1
+    assert revert.returncode == 0, revert.stdout.read()
+    return count
+
+
+def test_a_revert_reports_its_progress_and_stops_with_its_client(sandbox, small):
+    fill(small.api, "old", 2 * PAIRS)
+    fill(small.api, None, 2 * PAIRS)
+    with small.client() as client:
+        client.send("POST", "revert?path=d&yes=true")
+        while not (progress := small.api.expect(200, "GET", "revert").json)["done"]:
+            pass
+        assert progress["total"] == 2 * PAIRS
+    wait_for(lambda: not small.api.expect(200, "GET", "revert").json["step"], "the end of the revert")
+    assert 0 < len(contents(small)) < 2 * PAIRS
+    assert "continuing the revert" in small.tally("revert", "d", "--yes", on_socket=True).out
+    assert len(contents(small)) == 2 * PAIRS
+
+
+class Campaign:
+    """Pairs of keys are written together, several times, and then reverted while another client
+    writes some of them, and the client or the nodes fail."""
+
+    def __init__(self, sandbox, nodes, rng, top):
+        self.sandbox, self.nodes, self.rng, self.top = sandbox, nodes, rng, top
+        self.foreign = {}
+
+    def pair(self, n, value):
+        return {f"{self.top}/{side}/{n:03}": value for side in "ab"}
+
+    def state(self):
+        state = contents(self.nodes[1], f"{self.top}/")
+        for n in range(PAIRS):
+            assert len({state.get(key) for key in self.pair(n, None)}) == 1, f"half of pair {n}"
+        return state
+
+    def make_mistake(self, value_choices, rounds):
+        for _ in range(rounds):
+            for n in self.rng.sample(range(PAIRS), PAIRS):
+                value = self.rng.choice(value_choices)
+                last = write(self.nodes[1].api, self.pair(n, value and f"{value} {self.rng.random()}"))
+        return last
+
+    def meddle(self):
+        values = self.pair(self.rng.randrange(PAIRS), "foreign")
+        write(self.nodes[1].api, values)
+        self.foreign.update(values)
+
+    def interrupt(self, revert):
+        """Kill the client, the leader or all nodes. A client that survives retries by itself."""
+        victims = self.rng.choice(([], [self.nodes.leader()], list(self.nodes)))
+        if len(victims) != 1:
+            revert.kill()
+        for node in victims:
+            node.kill()
+        self.nodes.start()
+        revert.wait()
+
+    def run(self, form):
+        before = self.make_mistake(["old"], 1)
+        goal = self.state()
+        last = self.make_mistake(["new", None], 2)
+        selection = {"since": ["--since", before], "until": ["--since", before, "--until", last],
+                     "force": ["--since", before, "--until", last, "--force"],
+                     "skip": ["--since", before, "--until", last, "--skip-conflicts"]}[form]
+        if form in ("force", "skip"):
+            conflict = self.pair(0, "later")
+            write(self.nodes[1].api, conflict)
+            goal.update(conflict if form == "skip" else {})
+        mistake = self.state()
+        env = {**self.nodes[1].remote_env(), "TALLY_URL": ",".join(node.url() for node in self.nodes)}
+        interruptions = 0
+        while True:
+            start = revision(self.nodes[1])
+            revert = start_tally(self.sandbox, env, "revert", self.top, *selection, "--yes")
+            await_batch(revert, self.nodes[1], start)
+            for _ in range(self.rng.randrange(1, 6)):
+                self.meddle()
+            if interruptions < 2:
+                self.interrupt(revert)
+                interruptions += 1
+            output = revert.communicate()[0]
+            self.wait_until_idle(env)
+            if revert.returncode == 0 or self.state() == {**goal, **self.foreign}:
+                break
+            assert revert.returncode < 0, output
+        assert self.state() == {**goal, **self.foreign}
+        if revert.returncode == 0:
+            run_undo(self.nodes[1], output.replace(" --yes", " --skip-conflicts --yes"))
+            assert self.state() == {**mistake, **self.foreign}
+        return "continuing the revert" in output
+
+    def wait_until_idle(self, env):
+        key = Path(env["TALLY_KEY"]).read_text().strip()
+        for node in self.nodes:
+            with Client(node.url(), key=key) as client:
+                wait_for(lambda: not client.expect(200, "GET", "revert").json["step"], "the end of the revert")
+
+
+def test_the_same_command_finishes_and_spares_other_writers(sandbox):
+    rng = random.Random(seed(1))
+    nodes = Cluster(sandbox, env=SMALL, config={"raft": {"election_timeout_ms": 300, "heartbeat_ms": 30}}).start()
+    resumed = [Campaign(sandbox, nodes, rng, form).run(form) for form in ("since", "until", "force", "skip")]
+    assert any(resumed), "no revert was interrupted"
+
+
+# --- Deleting large values, with the usual batches
+
+
+def load_large(node, count):
+    node.tally("load", input="".join(
+        json.dumps({"key": f"d/{n:03}", "value": f"{n:010}" * 50000}) + "\n" for n in range(count)))
+
+
+def test_few_large_values_are_deleted_and_brought_back_in_batches(node):
+    load_large(node, 80)
+    deleted = node.tally("delete", "-r", "--yes", "d")
+    assert "applied as revisions" in deleted.out and not deleted.err
+    assert "reverted in batches" in run_undo(node, deleted.out).out
+    assert contents(node) == {f"d/{n:03}": f"{n:010}" * 50000 for n in range(80)}
+
+
+@pytest.mark.parametrize("count, limit", [(80, "30M"), (8, "3M")])
+def test_a_deletion_warns_if_the_history_cannot_retain_it(node, count, limit):
+    load_large(node, count)
+    node.tally("history", "limits", "--bytes", limit, "--yes", on_socket=True)
+    assert "cannot be undone" in node.tally("delete", "-r", "--dry-run", "d").err
+    assert "this cannot be undone" in node.tally("delete", "-r", "--yes", "d").out
