@@ -193,7 +193,7 @@ def test_a_revert_reports_its_progress_and_stops_with_its_client(sandbox, small)
     fill(small.api, "old", 2 * PAIRS)
     fill(small.api, None, 2 * PAIRS)
     with small.client() as client:
-        client.send("POST", "revert?path=d&yes=true")
+        client.send("POST", "revert?space=keys&path=d&yes=true")
         while not (progress := small.api.expect(200, "GET", "revert").json)["done"]:
             pass
         assert progress["total"] == 2 * PAIRS
