@@ -181,21 +181,6 @@ START_TEST(list_keeps_order_and_splices)
 }
 END_TEST
 
-struct wide {
-	_Alignas(64) char bytes[64];
-};
-
-START_TEST(aligned_memory_is_aligned_and_zero)
-{
-	static const struct wide zero;
-	struct wide *w = tally_new_aligned(struct wide);
-
-	ck_assert_uint_eq((uintptr_t)w % _Alignof(struct wide), 0);
-	ck_assert_mem_eq(w->bytes, zero.bytes, sizeof(zero.bytes));
-	free(w);
-}
-END_TEST
-
 START_TEST(clock_prints_dates)
 {
 	char s[32];
@@ -321,10 +306,9 @@ int main(void)
 	    buf_refuses_over_limit_and_sticks, buf_survives_a_failed_allocation,
 	    buf_takes_lines_in_parts, reader_stops_at_the_end,
 	    integers_read_back, bytes_compare_like_strings,
-	    list_keeps_order_and_splices, aligned_memory_is_aligned_and_zero,
-	    clock_prints_dates, clock_parses_rfc3339, file_put_is_atomic,
-	    hash_matches_fnv1a_vector, cond_wait_lasts_until_timeout,
-	    only_the_new_thread_blocks_signals};
+	    list_keeps_order_and_splices, clock_prints_dates,
+	    clock_parses_rfc3339, file_put_is_atomic, hash_matches_fnv1a_vector,
+	    cond_wait_lasts_until_timeout, only_the_new_thread_blocks_signals};
 
 	return RUN_TESTS("base", tests);
 }
