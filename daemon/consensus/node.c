@@ -41,6 +41,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/data_dir.h"
 #include "daemon/util/restart.h"
 
 enum {
@@ -226,11 +227,13 @@ enum { NODE_NO_ROOM_MS = 3000 };
 static bool node_sample_disk(
     struct node *n, bool may_make, struct disk_space_now *out)
 {
-	out->log = 0;
+	out->log = out->copy = 0;
 	out->free = reserve_check(n->opts.reserve, may_make);
 	if (out->free >= n->opts.min_free_bytes + 2 * DISK_SPACE_LOG_BYTES)
 		return true;
 	out->log = disk_space_of_files(n->opts.raft_dir);
+	out->copy = disk_space_of_files(
+	    data_dir_path(n->opts.data_dir, "state/" STORE_COMPACT_DIR).s);
 	out->free = reserve_check(n->opts.reserve, may_make);
 	return out->log == disk_space_of_files(n->opts.raft_dir);
 }

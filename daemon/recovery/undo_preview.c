@@ -195,12 +195,15 @@ static void put_steps(const struct undo_preview *v, struct json_writer *out)
 	const struct undo_batch *all = (const void *)v->batches.p;
 	const size_t count = v->batches.len / sizeof(*all);
 	uint64_t largest = count ? 0 : undo_changes(&v->summary);
+	uint64_t writes = count ? 0 : v->writes;
 
-	for (size_t i = 0; i < count; i++)
+	for (size_t i = 0; i < count; i++) {
 		largest = MAX(largest, all[i].entries);
+		writes = MAX(writes, all[i].writes);
+	}
 	if (count > 1)
 		json_u64(out, "batches", count);
-	undo_put_pause(largest, out);
+	undo_put_pause(largest, writes, out);
 }
 
 void undo_preview_put(struct undo_preview *v, uint64_t revision,

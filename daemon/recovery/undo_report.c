@@ -400,7 +400,7 @@ void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
 		put_late_conflict(s, out);
 }
 
-void undo_put_pause(uint64_t entries, struct json_writer *out)
+void undo_put_pause(uint64_t entries, uint64_t bytes, struct json_writer *out)
 {
 	if (entries > UNDO_LARGE_CHANGE)
 		json_strf(out, "pause_warning",
@@ -408,4 +408,9 @@ void undo_put_pause(uint64_t entries, struct json_writer *out)
 		    "All clients will wait for it, which takes seconds for every 100,000 entries, "
 		    "and their locks may expire meanwhile",
 		    entries);
+	else if (bytes > UNDO_ATOMIC_BYTES)
+		json_strf(out, "pause_warning",
+		    "%" PRIu64
+		    " MiB would be written in one step, for which all clients will wait",
+		    bytes >> 20);
 }

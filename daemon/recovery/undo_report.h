@@ -46,8 +46,8 @@ void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
 /* Append that command to text, or nothing if there is none. */
 void undo_format(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct tally_buf *text);
-/* Add a warning to a preview if one step changes too many entries. */
-void undo_put_pause(uint64_t entries, struct json_writer *out);
+/* Add a warning to a preview if one step changes too many entries or bytes. */
+void undo_put_pause(uint64_t entries, uint64_t bytes, struct json_writer *out);
 /* Describe a restore that has left lost_chunks unreadable, with the command
  * that undoes it. out is unchanged if there are none. */
 void undo_explain_incomplete(const struct cmd *cmd,

@@ -54,7 +54,7 @@ void disk_space_update(
     struct disk_space *s, uint64_t min_free, const struct disk_space_now *now)
 {
 	const uint64_t need = MAX(min_free, DISK_SPACE_SEGMENT_BYTES);
-	uint64_t quarter = need / 4, avail = now->free + now->log;
+	uint64_t quarter = need / 4, avail = now->free + now->log + now->copy;
 	const uint64_t live = MAX(now->live, 1);
 	uint64_t margin = s->is_full ? need / SPACE_MARGIN : 0;
 

@@ -28,6 +28,7 @@ enum {
 struct disk_space_now {
 	uint64_t free;     /* free in the file system */
 	uint64_t log;      /* used by the Raft log */
+	uint64_t copy;     /* used by a compaction, which will return it */
 	uint64_t live;     /* used pages in the store file */
 	uint64_t reusable; /* free pages in the store file */
 	uint64_t map_free; /* by which live may grow within the store's map */

@@ -178,6 +178,9 @@ uint64_t store_record_count(struct store_txn *t);
 
 typedef int (*store_job_fn)(struct store *s, void *arg);
 
+/* The subdirectory that holds the copy during a compaction. */
+#define STORE_COMPACT_DIR "compact"
+
 /* How a compaction reaches the thread that writes the store. */
 struct store_writer {
 	/* Run job(s, job_arg) there between transactions, and return its

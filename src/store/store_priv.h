@@ -42,8 +42,6 @@
 #include "store/page_reader.h"
 #include "store/prefetch.h"
 
-#define STORE_COMPACT_DIR "compact"
-
 enum {
 	STORE_META = 255,   /* number of the meta database in checksums */
 	STORE_MAIN_DBI = 1, /* LMDB's catalog of the named databases */

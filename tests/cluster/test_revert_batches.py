@@ -162,6 +162,25 @@ def test_a_user_fills_the_read_only_directory_that_an_earlier_batch_has_made(sma
     assert len(contents(small)) == 40
 
 
+@pytest.mark.parametrize("start, steps", [(("secret", 700), (710, None, 755)),
+                                          (("public", 755), ("other", 700, "secret"))])
+def test_no_batch_exposes_the_entries_of_a_private_directory(small, start, steps):
+    """Each step sets the mode or all values. The secrets exist only while the directory is closed."""
+    def run(step):
+        if isinstance(step, int):
+            return small.api.expect(200, "POST", f"fs/setattr?path=d&perm={step}").revision
+        return fill(small.api, step)
+
+    small.api.expect(200, "POST", "fs/mkdir?path=d")
+    before = max(map(run, start))
+    for step in steps:
+        run(step)
+    result = small.tally("--json", "revert", "--since", before, "--yes").json
+    for at in range(result["first_revision"], result["revision"] + 1):
+        mode = small.tally("--json", "stat", "--at", at, "d").json["mode"]
+        assert mode.endswith("700") or "secret" not in contents(small, "--at", at).values(), at
+
+
 # --- Interruptions
 
 
@@ -199,8 +218,41 @@ def test_a_revert_reports_its_progress_and_stops_with_its_client(sandbox, small)
         assert progress["total"] == 2 * PAIRS
     wait_for(lambda: not small.api.expect(200, "GET", "revert").json["step"], "the end of the revert")
     assert 0 < len(contents(small)) < 2 * PAIRS
+    assert "continuing the revert" in small.tally("revert", "d", "--dry-run", on_socket=True).out
     assert "continuing the revert" in small.tally("revert", "d", "--yes", on_socket=True).out
     assert len(contents(small)) == 2 * PAIRS
+
+
+def interrupt_revert(sandbox, node, *command):
+    start = revision(node)
+    revert = start_tally(sandbox, {"TALLY_SOCKET": node.socket}, *command)
+    await_batch(revert, node, start)
+    revert.terminate()
+    assert "the same command finishes it" in revert.communicate()[0]
+    wait_for(lambda: not node.api.expect(200, "GET", "revert").json["step"], "the end of the revert")
+
+
+@pytest.mark.parametrize("policy", [[], ["--force"]])
+def test_a_resumed_revert_spares_what_has_happened_since(sandbox, small, policy):
+    before = fill(small.api, "old", 2 * PAIRS)
+    fill(small.api, None, 2 * PAIRS)
+    command = "revert", "d", "--since", before, *policy, "--yes"
+    interrupt_revert(sandbox, small, *command)
+    write(small.api, {f"d/{2 * PAIRS - 1}": None, "d/theirs": "new"})  # the first was back already
+    small.tally("revert", "d", write(small.api, {"d/slip": "1"}), "--exact", "--yes", on_socket=True)
+    assert "1 entries that have a conflict" in small.tally(*command, on_socket=True).out
+    assert sorted(contents(small)) == [*(f"d/{n:03}" for n in range(2 * PAIRS - 1)), "d/theirs"]
+
+
+def test_saves_through_one_temporary_name_are_divided_and_resumed(sandbox, small):
+    before = fill(small.api, "old", 2 * PAIRS)
+    for n in range(2 * PAIRS):
+        write(small.api, {"d/.tmp": "new"})
+        small.api.expect(200, "POST", f"fs/rename?from=d/.tmp&to=d/{n:03}")
+    command = "revert", "d", "--since", before, "--yes"
+    interrupt_revert(sandbox, small, *command)
+    assert "continuing the revert" in small.tally(*command, on_socket=True).out
+    assert list(contents(small).values()) == ["old"] * 2 * PAIRS
 
 
 class Campaign:
@@ -280,7 +332,7 @@ class Campaign:
         key = Path(env["TALLY_KEY"]).read_text().strip()
         for node in self.nodes:
             with Client(node.url(), key=key) as client:
-                wait_for(lambda: not client.expect(200, "GET", "revert").json["step"], "the end of the revert")
+                wait_for(lambda: client.request("GET", "revert").json.get("step") == "", "the end of the revert")
 
 
 def test_the_same_command_finishes_and_spares_other_writers(sandbox):
@@ -304,6 +356,20 @@ def test_few_large_values_are_deleted_and_brought_back_in_batches(node):
     assert "applied as revisions" in deleted.out and not deleted.err
     assert "reverted in batches" in run_undo(node, deleted.out).out
     assert contents(node) == {f"d/{n:03}": f"{n:010}" * 50000 for n in range(80)}
+
+
+def test_the_undo_of_a_deletion_covers_a_batch_whose_response_is_lost(sandbox, node):
+    node.tally("load", input="".join(f'{{"key":"d/{n}","value":"x"}}\n' for n in range(30000)))
+    start = revision(node)
+    deletion = start_tally(sandbox, node.remote_env(), "--timeout", 2, "delete", "-r", "--yes", "d")
+    while deletion.stdout.readline() != "D d/9999\n":
+        pass
+    await_batch(deletion, node, start)
+    with node.paused():
+        command = re.search(r"tally (revert .*)", deletion.communicate()[0])[1]
+    node.tally("set", "barrier", "x")
+    node.tally(*shlex.split(command), "--yes")
+    assert len(contents(node, "d/")) == 30000
 
 
 @pytest.mark.parametrize("count, limit", [(80, "30M"), (8, "3M")])

@@ -36,26 +36,18 @@ static int check_latest(struct run *r, uint32_t tenant)
 	    r->totals.n[UNDO_F_FIRST_BATCH]);
 }
 
-/* Report whether the client has repeated the arguments of saved. */
-static bool is_repeated(const struct cmd_undo *u, const struct cmd_undo *saved)
-{
-	return tally_bytes_eq(u->points, saved->points) &&
-	       tally_bytes_eq(u->author, saved->author);
-}
-
 int undo_resume(struct run *r, uint32_t tenant)
 {
 	struct cmd_undo *u = &r->cmd->undo;
 	const bool is_latest = r->undo->selects_edits && !r->undo->revisions;
 	struct cmd saved;
-	int err = undo_unfinished_get(
-	    r->txn, r->cmd, cluster_clock_ns(), &r->unfinished, &saved);
+	int err = undo_unfinished_get(r->txn, r->cmd, is_latest,
+	    cluster_clock_ns(), &r->unfinished, &saved);
 
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	if (u->omits_keys != saved.undo.omits_keys ||
-	    u->omits_blobs != saved.undo.omits_blobs ||
-	    (!is_latest && !is_repeated(u, &saved.undo)))
+	    u->omits_blobs != saved.undo.omits_blobs)
 		return 0;
 	err = undo_summary_decode(saved.undo.batch.totals, &r->totals);
 	if (!err && is_latest &&
@@ -69,6 +61,7 @@ int undo_resume(struct run *r, uint32_t tenant)
 	u->ranges = saved.undo.ranges;
 	u->author = saved.undo.author;
 	u->batch.base = saved.undo.batch.base;
+	u->batch.first = r->totals.n[UNDO_F_FIRST_BATCH];
 	return 0;
 }
 

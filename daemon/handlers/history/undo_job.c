@@ -993,7 +993,7 @@ static int run_tree(struct undo *u)
 		    v.summary.n[UNDO_F_IS_RECORDED] ||
 			!undo_changes(&v.summary));
 		if (!v.summary.n[UNDO_F_PROBLEM])
-			undo_put_pause(undo_changes(&v.summary), &w);
+			undo_put_pause(undo_changes(&v.summary), v.writes, &w);
 		if (v.summary.n[UNDO_F_PROBLEM] &&
 		    undo_explain_tree(&v.summary, &refusal))
 			json_bytes(

@@ -6,6 +6,7 @@
 
 #include <ctype.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -433,16 +434,45 @@ static void list_conflicts(struct cli *c)
 	}
 }
 
+#define UNFINISHED_TEXT                                                        \
+	"a large revert may be unfinished; if a preview says so, the same command finishes it"
+
+static void on_signal(int number)
+{
+	static const char text[] = "\ntally: revert: " UNFINISHED_TEXT "\n";
+
+	(void)!write(STDERR_FILENO, text, sizeof(text) - 1);
+	(void)raise(number);
+}
+
+/* The daemon stops after its current batch once this process has ended. */
+static void explain_signals(void)
+{
+	static const int signals[] = {SIGINT, SIGTERM};
+	struct sigaction old,
+	    action = {.sa_handler = on_signal, .sa_flags = (int)SA_RESETHAND};
+
+	for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
+		if (!sigaction(signals[i], NULL, &old) &&
+		    old.sa_handler == SIG_DFL)
+			(void)sigaction(signals[i], &action, NULL);
+}
+
 /* Like cli_send, but if the daemon refuses to choose the latest edit, list the
  * choices. The commands in its own message lack this connection's options. */
 static int send_selection(struct cli *c)
 {
+	const bool is_real = !call_is_true(&c->call, "dry_run");
 	struct tally_errmsg refusal;
 	const cJSON *recent;
 	int err;
 
 	cli_wait_begin(c);
+	if (is_real)
+		explain_signals();
 	err = cli_request_with_progress(c);
+	if (is_real && err == TALLY_EUNKNOWN && !c->response.status)
+		tally_fail_prefix(&c->response.error, UNFINISHED_TEXT);
 	refusal = c->response.error;
 	if (err == TALLY_ECOMPARE) {
 		call_put_text(&c->call, "dry_run", "true");

@@ -18,7 +18,7 @@
 #include "base/mem.h"
 #include "base/text.h"
 #include "cli/backup/restore.h"
-#include "fsm/undo/undo.h"
+#include "wire/record/stage.h"
 
 enum {
 	BATCH_ENTRIES = 1000,
@@ -126,6 +126,13 @@ int apply_preview_batches(struct apply *a, struct apply_batches *out)
 	return CLI_DONE;
 }
 
+static void put_prefix(const struct apply *a, struct tally_buf *out)
+{
+	tally_buf_str(
+	    out, a->space == TALLY_SPACE_BLOBS ? "/blobs/" : "/keys/");
+	tally_shell_word(out, tally_bytes_str(a->prefix));
+}
+
 /* Add the response to a batch to *out. */
 static void record_batch(const struct apply *a, struct apply_batches *out)
 {
@@ -149,20 +156,44 @@ static void record_batch(const struct apply *a, struct apply_batches *out)
 	/* The range includes the writes of other clients, so name the path. The
 	 * options that follow the revision in the response remain. */
 	tally_buf_init(&text, SIZE_MAX);
-	tally_buf_printf(&text, "%s%" PRIu64 "-%" PRIu64 " %s", verb,
-	    out->first, out->last,
-	    a->space == TALLY_SPACE_BLOBS ? "/blobs/" : "/keys/");
-	tally_shell_word(&text, tally_bytes_str(a->prefix));
+	tally_buf_printf(
+	    &text, "%s%" PRIu64 "-%" PRIu64 " ", verb, out->first, out->last);
+	put_prefix(a, &text);
 	tally_buf_str(&text, strchrnul(undo + strlen(verb), ' '));
 	out->undo = tally_memdup(text.p, text.len);
 	tally_buf_fini(&text);
+}
+
+/* Return the advice on undoing an unfinished deletion, which the caller frees.
+ * A batch without a response may have taken any revision after "before". */
+static char *advise_undo(const struct apply *a, const struct apply_batches *b,
+    uint64_t before, int err)
+{
+	const struct cli *c = a->cli;
+	struct tally_buf text = tally_buf(SIZE_MAX);
+	char *advice;
+
+	if (err != TALLY_EUNKNOWN || b->is_lost)
+		return b->undo ? tally_format(", or undo it with: %s", b->undo)
+			       : tally_strdup("");
+	tally_buf_printf(&text,
+	    ", or preview the undo of all changes there with: tally revert --since %" PRIu64
+	    " ",
+	    b->first ? b->first - 1 : before);
+	put_prefix(a, &text);
+	if (c->tenant)
+		tally_buf_printf(&text, " -t %s", c->tenant);
+	advice = tally_memdup(text.p, text.len);
+	tally_buf_fini(&text);
+	return advice;
 }
 
 int apply_delete_batches(struct apply *a, struct apply_batches *out)
 {
 	struct bulk_progress progress = {.unit = "entries deleted"};
 	struct cli *c = a->cli;
-	char *text;
+	const uint64_t before = c->response.revision; /* of the preview */
+	char *text, *advice;
 	int err = 0, status;
 
 	c->is_bulk = true;
@@ -180,12 +211,13 @@ int apply_delete_batches(struct apply *a, struct apply_batches *out)
 	bulk_progress_clear(&progress);
 	if (!err)
 		return CLI_DONE;
+	advice = advise_undo(a, out, before, err);
 	text = tally_format(
 	    "stopped after %" PRIu64
-	    " entries: %s; run the command again to delete the others%s%s",
-	    out->removed, c->response.error.text,
-	    out->undo ? ", or undo it with: " : "", out->undo ? out->undo : "");
+	    " entries: %s; run the command again to delete the others%s",
+	    out->removed, c->response.error.text, advice);
 	status = bulk_fail(c, tally_bytes_str(c->cmd->name), err, text);
 	free(text);
+	free(advice);
 	return status;
 }

@@ -40,7 +40,6 @@
 
 /* These limits affect the replicated state and must be equal on all nodes. */
 enum {
-	UNDO_CHANGES_MAX = 1 << 20,      /* that one command examines */
 	UNDO_ACCESS_STEPS_MAX = 1 << 20, /* see history_view */
 	UNDO_KEY_BYTES_MAX = 128 << 20,
 	UNDO_TREE_BYTES_MAX = 128 << 20, /* that one apply stages */
@@ -143,6 +142,9 @@ struct undo_item {
 	uint32_t copy;   /* 1 + its offset in undo_plan.copies, or 0 */
 };
 
+/* A revert that writes more, with its history, is divided. */
+enum { UNDO_ATOMIC_BYTES = 32 << 20 };
+
 /* What only a preview considers. */
 struct undo_opts {
 	/* A revert of more entries is divided into batches of about that many.
@@ -193,10 +195,12 @@ struct undo_plan {
 	 * check needs them, and the history takes several searches for one. */
 	struct tally_buf copies;
 	struct history_view views[2];
-	size_t examined;          /* changes, by the selection */
-	uint64_t first_selected;  /* revision */
-	struct tally_buf changes; /* struct undo_pair[] of selected revisions */
-	size_t later_changes;     /* examined to find who has removed entries */
+	size_t examined;         /* changes, by the selection */
+	uint64_t first_selected; /* revision */
+	/* struct undo_pair[]: the selected revisions of each path, and its
+	 * first selected rename. */
+	struct tally_buf changes, renames;
+	size_t later_changes; /* examined to find who has removed entries */
 };
 
 /* Plan op, which is a CMD_REVERT or a CMD_RESTORE, or else a CMD_RESTORE_COMMIT
@@ -213,10 +217,10 @@ int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 void undo_plan_fini(struct undo_plan *p);
 
 /* Get the last batch of the unfinished revert that the caller of op has begun
- * at its path, with the totals after that batch, and without items. out points
- * into record, which the caller initializes and frees. Fails with
- * TALLY_ENOTFOUND. */
-int undo_unfinished_get(struct store_txn *t, const struct cmd *op,
+ * at its path, with the same arguments unless is_any. It has the totals after
+ * that batch, and no items. out points into record, which the caller
+ * initializes and frees. Fails with TALLY_ENOTFOUND. */
+int undo_unfinished_get(struct store_txn *t, const struct cmd *op, bool is_any,
     int64_t now_ns, struct cmd_result *record,
     struct cmd *out) TALLY_MUST_CHECK;
 

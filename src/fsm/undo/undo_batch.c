@@ -5,16 +5,19 @@
  * selected revision that changed it, and the latest times go first. The paths
  * of a *set* share one time, and no batch ends within a time. Sets join:
  *
- * - the paths of a rename, and the names of one file;
+ * - the names that one file has and is to have, and the paths whose first
+ * rename is the same. A temporary name thus does not tie all its uses together;
  * - the files of one revision, unless a chain of such revisions would join more
  *   than an atomic revert may change.
  *
  * Times are then raised until each directory is made no later than its entries,
- * and removed no earlier. */
+ * and removed no earlier. A directory that becomes less accessible goes first,
+ * and one that becomes more so goes last. */
 #include <config.h>
 
 #include "fsm/undo/undo_priv.h"
 
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -23,6 +26,7 @@
 
 /* If the times have not settled after this many rounds, there is no order. */
 enum { ROUNDS_MAX = 16 };
+enum { ACCESS_BITS = 077 }; /* of a mode: those of the group and others */
 
 /* An item in two disjoint-set forests (Tarjan, JACM 22(2), 1975). */
 enum forest { REQUIRED, WANTED, FORESTS };
@@ -97,12 +101,21 @@ void undo_pair_add(struct tally_buf *pairs, uint64_t number, size_t item)
 	tally_buf_put(pairs, &pair, sizeof(pair));
 }
 
+/* Require the items of pairs with the same number to be in one set. */
+static void join_pairs(struct node *nodes, struct tally_buf *pairs)
+{
+	size_t count;
+	const struct undo_pair *all = pairs_sort(pairs, &count);
+
+	for (size_t n = 1; n < count; n++)
+		if (all[n].number == all[n - 1].number)
+			join(nodes, REQUIRED, all[n].item, all[n - 1].item);
+}
+
 static int join_links(struct undo_plan *p, struct node *nodes)
 {
 	const struct undo_link *links = (const void *)p->links.p;
 	struct tally_buf inodes = tally_buf(SIZE_MAX);
-	const struct undo_pair *all;
-	size_t count;
 	int err;
 
 	for (size_t n = 0; n < p->links.len / sizeof(*links); n++) {
@@ -113,10 +126,7 @@ static int join_links(struct undo_plan *p, struct node *nodes)
 		if (links[n].ino_wanted)
 			undo_pair_add(&inodes, links[n].ino_wanted, item);
 	}
-	all = pairs_sort(&inodes, &count);
-	for (size_t n = 1; n < count; n++)
-		if (all[n].number == all[n - 1].number)
-			join(nodes, REQUIRED, all[n].item, all[n - 1].item);
+	join_pairs(nodes, &inodes);
 	err = inodes.err;
 	tally_buf_fini(&inodes);
 	return err;
@@ -145,11 +155,10 @@ static int make_sets(struct undo_plan *p, struct node *nodes)
 
 	for (uint32_t n = 0; n < p->count; n++)
 		nodes[n] = (struct node){.parent = {n, n}, .time = UINT64_MAX};
-	for (uint32_t n = 0; n < p->count; n++) {
-		join(nodes, REQUIRED, n, p->items[n].group);
+	for (uint32_t n = 0; n < p->count; n++)
 		if (p->items[n].from != UNDO_NO_ITEM)
 			join(nodes, REQUIRED, n, p->items[n].from);
-	}
+	join_pairs(nodes, &p->renames);
 	err = join_links(p, nodes);
 	join_revisions(p, nodes);
 	for (uint32_t n = 0; n < p->count; n++)
@@ -161,6 +170,7 @@ static int make_sets(struct undo_plan *p, struct node *nodes)
 		if (nodes[set].size > p->opts.atomic_entries)
 			set = root_of(nodes, REQUIRED, n);
 		nodes[n].set = set;
+		p->items[n].group = root_of(nodes, REQUIRED, n);
 		if (is_listed(&p->items[n]))
 			nodes[set].time =
 			    MIN(nodes[set].time, p->items[n].target);
@@ -169,6 +179,30 @@ static int make_sets(struct undo_plan *p, struct node *nodes)
 }
 
 /* --- times */
+
+/* Keep the states between the batches from exposing the entries of a directory
+ * whose mode changes. */
+static int order_modes(struct undo_plan *p, struct node *nodes)
+{
+	int err = 0;
+
+	for (uint32_t n = 0; !err && n < p->count; n++) {
+		const struct undo_item *i = &p->items[n];
+		struct fsm_entry cur;
+		struct entry wanted;
+
+		if (!undo_applies(i) || i->flags & UNDO_MOVED ||
+		    i->kind_now != TALLY_KIND_DIR || !undo_is_in_place(i) ||
+		    (err = undo_current(p, i->key, &cur)) ||
+		    (err = undo_target(p, i, &wanted)))
+			continue;
+		if (cur.e.mode & ~wanted.mode & ACCESS_BITS)
+			nodes[nodes[n].set].time = UINT64_MAX;
+		else if (wanted.mode & ~cur.e.mode & ACCESS_BITS)
+			nodes[nodes[n].set].time = 0;
+	}
+	return err;
+}
 
 /* Let the item a go no later than b. Returns true if that changes its time. */
 static bool put_before(struct node *nodes, uint32_t a, uint32_t b)
@@ -194,7 +228,9 @@ static bool order_item(
 
 		if (!is_listed(dir))
 			continue;
-		if (dir->kind_now != TALLY_KIND_DIR && p->items[n].kind_wanted)
+		if (dir->kind_now != TALLY_KIND_DIR &&
+		    (dir->kind_wanted == TALLY_KIND_DIR ||
+			p->items[n].kind_wanted))
 			has_changed |= put_before(nodes, up, n);
 		else if (dir->kind_wanted != TALLY_KIND_DIR)
 			has_changed |= put_before(nodes, n, up);
@@ -222,6 +258,8 @@ int undo_batch_order(struct undo_plan *p, struct tally_buf *out)
 	size_t unused;
 	int err = nodes ? make_sets(p, nodes) : TALLY_ENOMEM;
 
+	if (!err)
+		err = order_modes(p, nodes);
 	if (!err && !settle_times(p, nodes))
 		err = undo_refuse(p, UNDO_TOO_LARGE);
 	for (uint32_t n = 0; !err && n < p->count; n++)
@@ -258,7 +296,7 @@ void undo_batch_put(
 	tally_buf_u8(out, (i->flags & UNDO_MOVED ? ITEM_MOVED : 0) |
 			      (i->flags & UNDO_REVIVED ? ITEM_REVIVED : 0));
 	if (i->flags & UNDO_MOVED)
-		tally_buf_le32(out, undo_group(p, i)->group);
+		tally_buf_le32(out, i->group);
 }
 
 bool undo_batch_take(struct tally_reader *in, struct undo_item *out,
@@ -290,36 +328,58 @@ bool undo_batch_take(struct tally_reader *in, struct undo_item *out,
 	return !path.len || !tally_path_check(path);
 }
 
-/* --- the record of an unfinished revert
+/* --- the records of an unfinished revert
  *
- * It is an idempotency record whose key is too long for a client to send. Its
- * result is the last batch, without the items and with the totals after it. */
+ * These are idempotency records whose keys are too long for a client to send.
+ * Their result is the last batch, without the items and with the totals after
+ * it. One lasts until a revert with the same arguments ends. The other serves a
+ * path alone, and lasts until any revert of that path does. */
 
 enum {
-	RECORD_KEY_MIN = CMD_IDEM_MAX + 4,
-	RECORD_KEY_MAX = RECORD_KEY_MIN + TALLY_PATH_MAX,
+	RECORD_HASH_AT = CMD_IDEM_MAX + 4,
+	RECORD_PATH_AT = RECORD_HASH_AT + crypto_generichash_BYTES,
+	RECORD_KEY_MAX = RECORD_PATH_AT + TALLY_PATH_MAX,
 };
 
-/* Return a command whose idempotency key is that of the record for op. */
+static void hash_arguments(const struct cmd_undo *u, uint8_t *out)
+{
+	uint8_t head[6] = {u->omits_keys, u->omits_blobs};
+	crypto_generichash_state st;
+
+	put_le32(head + 2, (uint32_t)u->points.len);
+	(void)crypto_generichash_init(&st, NULL, 0, crypto_generichash_BYTES);
+	(void)crypto_generichash_update(&st, head, sizeof(head));
+	if (u->points.len)
+		(void)crypto_generichash_update(
+		    &st, u->points.p, u->points.len);
+	if (u->author.len)
+		(void)crypto_generichash_update(
+		    &st, u->author.p, u->author.len);
+	(void)crypto_generichash_final(&st, out, crypto_generichash_BYTES);
+}
+
+/* Return a command whose idempotency key is that of a record for op. */
 static struct cmd record_owner(
-    const struct cmd *op, uint8_t buf[RECORD_KEY_MAX])
+    const struct cmd *op, bool is_any, uint8_t buf[RECORD_KEY_MAX])
 {
 	struct cmd owner = *op;
 
 	tally_assert(op->key.len <= TALLY_PATH_MAX);
-	memset(buf, 0, CMD_IDEM_MAX);
+	memset(buf, 0, RECORD_PATH_AT);
 	put_le32(buf + CMD_IDEM_MAX, op->caller.uid);
+	if (!is_any)
+		hash_arguments(&op->undo, buf + RECORD_HASH_AT);
 	if (op->key.len)
-		memcpy(buf + RECORD_KEY_MIN, op->key.p, op->key.len);
-	owner.idem = tally_bytes(buf, RECORD_KEY_MIN + op->key.len);
+		memcpy(buf + RECORD_PATH_AT, op->key.p, op->key.len);
+	owner.idem = tally_bytes(buf, RECORD_PATH_AT + op->key.len);
 	return owner;
 }
 
-int undo_unfinished_get(struct store_txn *t, const struct cmd *op,
+int undo_unfinished_get(struct store_txn *t, const struct cmd *op, bool is_any,
     int64_t now_ns, struct cmd_result *record, struct cmd *out)
 {
 	uint8_t buf[RECORD_KEY_MAX];
-	const struct cmd owner = record_owner(op, buf);
+	const struct cmd owner = record_owner(op, is_any, buf);
 	struct tally_reader in;
 	const int err = query_idem_result(t, &owner, now_ns, record);
 
@@ -333,20 +393,24 @@ int undo_unfinished_put(
     struct fsm_ctx *c, const struct cmd *op, struct tally_bytes totals)
 {
 	static const uint8_t no_request[FSM_IDEM_HASH_LEN];
-	uint8_t buf[RECORD_KEY_MAX];
-	const struct cmd owner = record_owner(op, buf);
 	struct cmd saved = *op;
 	struct cmd_result record;
-	int err = fsm_idem_drop(c, &owner);
+	int err;
 
-	if (err || !op->undo.batch.has_more)
-		return err;
 	saved.undo.batch.items.len = 0;
 	saved.undo.batch.totals = totals;
 	cmd_result_init(&record);
-	cmd_encode(&saved, &record.data);
-	err = record.data.err ? TALLY_ENOMEM
-			      : fsm_idem_save(c, &owner, no_request, &record);
+	if (op->undo.batch.has_more)
+		cmd_encode(&saved, &record.data);
+	err = record.data.err ? TALLY_ENOMEM : 0;
+	for (int is_any = 0; !err && is_any <= 1; is_any++) {
+		uint8_t buf[RECORD_KEY_MAX];
+		const struct cmd owner = record_owner(op, is_any, buf);
+
+		err = fsm_idem_drop(c, &owner);
+		if (!err && op->undo.batch.has_more)
+			err = fsm_idem_save(c, &owner, no_request, &record);
+	}
 	cmd_result_fini(&record);
 	return err;
 }

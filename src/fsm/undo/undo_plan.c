@@ -703,6 +703,7 @@ int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 	tally_buf_init(&out->batches, SIZE_MAX);
 	tally_buf_init(&out->batch_items, SIZE_MAX);
 	tally_buf_init(&out->changes, SIZE_MAX);
+	tally_buf_init(&out->renames, SIZE_MAX);
 	tally_buf_init(&out->gaps, SIZE_MAX);
 	tally_buf_init(&out->links, SIZE_MAX);
 	tally_buf_init(&out->parents, SIZE_MAX);
@@ -740,6 +741,7 @@ void undo_plan_fini(struct undo_plan *p)
 	tally_buf_fini(&p->batches);
 	tally_buf_fini(&p->batch_items);
 	tally_buf_fini(&p->changes);
+	tally_buf_fini(&p->renames);
 	tally_buf_fini(&p->gaps);
 	tally_buf_fini(&p->keys);
 	tally_buf_fini(&p->links);

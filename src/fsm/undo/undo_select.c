@@ -635,13 +635,62 @@ static int check_between(
 	return err;
 }
 
+/* Report whether c has only set a directory's times, or is a revert's update of
+ * a file's link count. */
+static bool is_side_effect(const struct history_change *c)
+{
+	return c->kind == HISTORY_TOUCH ||
+	       (c->kind == HISTORY_ATTR && c->command == CMD_REVERT &&
+		   c->image != HISTORY_ABSENT &&
+		   c->before.kind != TALLY_KIND_DIR);
+}
+
+/* Like check_between, for the changes after the base. A revert that resumes is
+ * done with the paths that it has changed, unless another revert has followed.
+ */
+static int check_after_base(struct undo_plan *p, struct undo_item *i)
+{
+	const struct history_id after = {undo_base(p) + 1, 0};
+	const uint64_t now = store_state(p->txn)->revision;
+	bool has_own = false, has_reverts = false;
+	struct history_change c;
+	struct history_index x;
+	int err;
+
+	if (undo_is_batch(p))
+		return check_between(p, i, undo_base(p), now);
+	err = history_index_get(p->txn, i->key, &x);
+	if (!err)
+		err = history_index_find(&x, after);
+	for (; !err && !(err = history_index_change(&x, &c));
+	     err = history_index_next(&x)) {
+		if (is_side_effect(&c))
+			continue;
+		if (c.command != CMD_REVERT) {
+			i->flags |= UNDO_OVERTAKEN;
+			return 0;
+		}
+		if (c.first_batch == p->op.undo.batch.first)
+			has_own = true;
+		else
+			has_reverts = true;
+	}
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	if (has_reverts)
+		return check_between(p, i, undo_base(p), now);
+	if (has_own)
+		i->flags &= (uint16_t) ~(UNDO_SELECTED | UNDO_OVERTAKEN);
+	return 0;
+}
+
 /* Check what follows the mark m, up to the next one of the same path or else up
  * to now. next may be NULL. */
 static int check_overtaken(struct undo_plan *p, struct undo_item *i,
     const struct mark *m, const struct mark *next)
 {
-	const uint64_t now = store_state(p->txn)->revision;
-	const uint64_t base = undo_base(p) ? undo_base(p) : now;
+	const uint64_t base =
+	    undo_base(p) ? undo_base(p) : store_state(p->txn)->revision;
 	const bool is_last = !next || !(next->flags & UNDO_SELECTED);
 	int err = 0;
 
@@ -650,7 +699,7 @@ static int check_overtaken(struct undo_plan *p, struct undo_item *i,
 	if (!undo_is_batch(p)) /* the whole plan has checked that */
 		err = check_between(
 		    p, i, m->revision, is_last ? base : next->revision - 1);
-	return err || !is_last ? err : check_between(p, i, base, now);
+	return err || !is_last || !undo_base(p) ? err : check_after_base(p, i);
 }
 
 int undo_force(struct undo_plan *p, struct undo_item *i)
@@ -658,9 +707,7 @@ int undo_force(struct undo_plan *p, struct undo_item *i)
 	const bool may_be_newer = undo_base(p) && i->flags & UNDO_OVERTAKEN;
 
 	i->flags &= (uint16_t)~UNDO_OVERTAKEN;
-	return may_be_newer ? check_between(p, i, undo_base(p),
-				  store_state(p->txn)->revision)
-			    : 0;
+	return may_be_newer ? check_after_base(p, i) : 0;
 }
 
 static void item_add(struct undo_plan *p, const struct mark *m)
@@ -699,16 +746,21 @@ static int make_items(struct selection *s)
 		if (m == all || !tally_bytes_eq(mark_key(m), mark_key(m - 1)))
 			item_add(p, m);
 		m->item = (uint32_t)p->count - 1;
-		p->items[m->item].flags |= m->flags & (uint16_t)~UNDO_REVIVED;
 		p->first_selected = m == all
 					? m->revision
 					: MIN(p->first_selected, m->revision);
 		if (p->opts.batch_entries && m->flags & UNDO_SELECTED)
 			undo_pair_add(&p->changes, m->revision, m->item);
+		if (p->opts.batch_entries && m->flags & UNDO_MOVED &&
+		    !(p->items[m->item].flags & UNDO_MOVED))
+			undo_pair_add(&p->renames, m->revision, m->item);
+		p->items[m->item].flags |= m->flags & (uint16_t)~UNDO_REVIVED;
 		err = check_overtaken(
 		    p, &p->items[m->item], m, has_next ? m + 1 : NULL);
 	}
-	return err ? err : p->changes.err;
+	if (!err)
+		err = p->changes.err;
+	return err ? err : p->renames.err;
 }
 
 static void join_renames(struct selection *s)

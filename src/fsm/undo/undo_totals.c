@@ -14,10 +14,7 @@
 enum {
 	/* Bytes of a change in the history besides its strings, rounded up. */
 	CHANGE_BYTES = 256,
-	/* What a revert may write, with its history, and still count as small,
-	 * and what ends a batch. */
-	ATOMIC_BYTES = 32 << 20,
-	BATCH_BYTES = 4 << 20,
+	BATCH_BYTES = 4 << 20, /* of writes and history that end a batch */
 	/* What a small revert may examine, for each entry that it may change.
 	 */
 	CHANGES_PER_ENTRY = 2,
@@ -228,7 +225,7 @@ static struct demand *merge_demands(struct totals *t, size_t *out_count)
 static int add_sources(
     struct undo_plan *p, const struct totals *t, struct demand *d)
 {
-	struct history_id id = {p->first_selected, 0};
+	struct history_id id = {t->has_blobs ? 0 : p->first_selected, 0};
 	uint64_t records = 0, chunks = 0;
 	struct history_change c;
 	struct history_window w;
@@ -240,7 +237,8 @@ static int add_sources(
 			   c.author.name.len + c.author.node.len +
 			   c.chunks.len + c.before.value.len +
 			   c.before.xattrs.len;
-		if (!t->has_blobs && fsm_history_may_shed(&c))
+		if (fsm_history_may_shed(&c) &&
+		    (!t->has_blobs || c.id.revision < p->first_selected))
 			c.chunks.len = 0;
 		for (size_t at = 0; at < c.chunks.len; at += HISTORY_CHUNK_LEN)
 			chunks += MAX(get_le32(c.chunks.p + at + BLOB_HASH_LEN),
@@ -478,7 +476,7 @@ static int check_as(struct undo_plan *p, enum form form)
 	p->effect.grows = (uint64_t)MAX(t.peak.bytes, 0);
 	if (!err && !undo_is_refused(p))
 		err = check_quota(p, &t);
-	if (!err && !undo_is_refused(p) && t.demands.len &&
+	if (!err && !undo_is_refused(p) && undo_changes(&p->summary) &&
 	    !(err = count_chunks(p, &t)))
 		err = check_history(p, &t);
 	tally_buf_fini(&t.references);
@@ -501,7 +499,7 @@ int undo_check_totals(struct undo_plan *p)
 	int err = check_as(p, SELECTION);
 	const bool is_small =
 	    undo_changes(&p->summary) <= p->opts.atomic_entries &&
-	    weight_of(p) <= ATOMIC_BYTES;
+	    weight_of(p) <= UNDO_ATOMIC_BYTES;
 	const bool may_be_atomic =
 	    !undo_is_refused(p) &&
 	    p->views[0].access_steps <= UNDO_ACCESS_STEPS_MAX;

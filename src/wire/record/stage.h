@@ -71,6 +71,9 @@ int stage_part_decode(struct tally_bytes key, struct stage_part *out);
 void stage_digest_add(uint8_t digest[STAGE_DIGEST_LEN], struct tally_bytes path,
     const struct entry *e);
 
+/* The changes that one revert, restore or apply examines. */
+enum { UNDO_CHANGES_MAX = 1 << 20 };
+
 /* What a restore or a revert does to one path. */
 enum undo_action { UNDO_KEEP, UNDO_ADD, UNDO_CHANGE, UNDO_REMOVE };
 

@@ -18,7 +18,7 @@ static const struct {
 enum {
 	CMD_TYPES = sizeof(cmd_types) / sizeof(cmd_types[0]),
 	PAYLOAD_BIT = 40, /* the presence bit of a payload's first field */
-	PAYLOAD_FIELDS_MAX = 17,
+	PAYLOAD_FIELDS_MAX = 18,
 };
 
 _Static_assert(
@@ -134,8 +134,9 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	[CMD_RESTORE] = {UNDO, F16(undo.points), F(undo.revision)},
 	[CMD_REVERT] = {UNDO, F16(undo.points), F(undo.first), F(undo.last),
 	    F(undo.ranges), F16(undo.author), F(undo.key_revision),
-	    F(undo.batch.base), F(undo.batch.planned), F16(undo.batch.totals),
-	    F(undo.batch.items), F(undo.batch.has_more), F8(undo.batch.request)},
+	    F(undo.batch.base), F(undo.batch.planned), F(undo.batch.first),
+	    F16(undo.batch.totals), F(undo.batch.items), F(undo.batch.has_more),
+	    F8(undo.batch.request)},
 	[CMD_RESTORE_COMMIT] = {UNDO, F(undo.tree.id), F(undo.tree.parts),
 	    F8(undo.tree.digest)},
 	[CMD_TREE_STAGE] = {TREE, F(undo.tree.is_for_restore)},

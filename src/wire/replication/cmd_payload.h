@@ -11,7 +11,7 @@
 #include "base/bytes.h"
 #include "wire/quota.h"
 
-enum { CMD_PAYLOAD_SIZE = 248 }; /* no payload is larger in memory */
+enum { CMD_PAYLOAD_SIZE = 256 }; /* no payload is larger in memory */
 
 /* --- entries */
 
@@ -225,6 +225,7 @@ struct cmd_batch {
 	 * atomic. Whatever has changed since then is left alone. */
 	uint64_t base;
 	uint64_t planned; /* the same, or that at which it was resumed */
+	uint64_t first;   /* the revision of the first batch, when resuming */
 	/* The struct undo_summary of the earlier batches, encoded. If this is
 	 * empty, the command is no batch, and selects as usual. */
 	struct tally_bytes totals;

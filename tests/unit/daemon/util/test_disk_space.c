@@ -156,12 +156,30 @@ START_TEST(a_full_map_counts_as_a_full_disk)
 }
 END_TEST
 
+START_TEST(the_copy_of_a_compaction_takes_only_the_last_quarter_away)
+{
+	struct disk_space s = {0};
+	struct disk_space_now tight = {.free = 30 * MB,
+	    .log = DISK_SPACE_LOG_BYTES,
+	    .copy = 150 * MB,
+	    .live = 150 * MB,
+	    .map_free = UINT64_MAX};
+
+	disk_space_update(&s, 64 * MB, &tight);
+	ck_assert(!s.is_full && s.allowance);
+	tight.free = 10 * MB;
+	disk_space_update(&s, 64 * MB, &tight);
+	ck_assert(s.is_full);
+}
+END_TEST
+
 int main(void)
 {
-	const TTest *tests[] = {log_churn_does_not_flap,
-	    deleted_space_is_reusable, fragmentation_is_bounded,
-	    external_usage_is_tracked, free_pages_count_after_restart,
-	    a_full_map_counts_as_a_full_disk};
+	const TTest *tests[] = {
+	    the_copy_of_a_compaction_takes_only_the_last_quarter_away,
+	    log_churn_does_not_flap, deleted_space_is_reusable,
+	    fragmentation_is_bounded, external_usage_is_tracked,
+	    free_pages_count_after_restart, a_full_map_counts_as_a_full_disk};
 
 	return RUN_TESTS("space", tests);
 }

@@ -25,8 +25,7 @@ enum {
 	STEPS = 120,
 	RECORDS_MAX = 64,
 	REVISIONS_MAX = 3 * STEPS + 8 * RECORDS_MAX,
-	ATTEMPTS_MAX = 12, /* of a revert in batches */
-	LONG_LEN = 6000,   /* of a value whose changes are retained as deltas */
+	LONG_LEN = 6000, /* of a value whose changes are retained as deltas */
 	TTL_MS = 3600 * 1000,
 	USER = 1000,
 };
@@ -436,21 +435,20 @@ static bool revert_in_batches(struct cmd op, between_fn *between)
 	const struct undo_opts opts = {.atomic_entries = 1, .batch_entries = 1};
 	bool is_done = false;
 
-	for (int attempt = 1; !is_done; attempt++) {
+	while (!is_done) {
 		struct undo_summary totals = {0};
 		struct cmd_result record;
 		struct cmd saved;
 		struct undo_plan p;
 
-		/* Each attempt may link the names of a file anew. */
-		if (attempt == ATTEMPTS_MAX)
-			between = go_on;
 		cmd_result_init(&record);
-		if (!undo_unfinished_get(t, &op, f.now_ns, &record, &saved)) {
+		if (!undo_unfinished_get(
+			t, &op, false, f.now_ns, &record, &saved)) {
 			op.undo.last = saved.undo.last;
 			op.undo.batch.base = saved.undo.batch.base;
 			RUN_MUST(!undo_summary_decode(
 			    saved.undo.batch.totals, &totals));
+			op.undo.batch.first = totals.n[UNDO_F_FIRST_BATCH];
 			tally_buf_str(&trace, "resumed\n");
 		}
 		cmd_result_fini(&record);
@@ -979,7 +977,7 @@ static void random_undo(void)
 }
 
 START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 100, 104,
-    133, 165, 180, 330, 815, 850, 1794962043)
+    133, 165, 180, 330, 333, 351, 815, 850, 1794962043)
 {
 	seed = run_seed();
 	for (int i = 0; i < HISTORIES; i++) {

@@ -126,6 +126,13 @@ static void fill_undo_payload(struct cmd *c)
 		c->undo.ranges = S("ranges");
 		c->undo.author = S("author");
 		c->undo.key_revision = 54;
+		c->undo.batch = (struct cmd_batch){.base = 55,
+		    .planned = 56,
+		    .first = 57,
+		    .totals = S("totals"),
+		    .items = S("items"),
+		    .has_more = true,
+		    .request = S("request")};
 		break;
 	case CMD_RESTORE_COMMIT:
 		c->undo = undo;
