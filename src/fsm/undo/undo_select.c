@@ -646,8 +646,7 @@ static bool is_side_effect(const struct history_change *c)
 }
 
 /* Like check_between, for the changes after the base. A revert that resumes is
- * done with the paths that it has changed, unless another revert has followed.
- */
+ * done with the paths that it has changed, unless another has followed. */
 static int check_after_base(struct undo_plan *p, struct undo_item *i)
 {
 	const struct history_id after = {undo_base(p) + 1, 0};

@@ -49,7 +49,8 @@ struct totals {
 	struct growth growth;
 	struct growth peak; /* after a step that adds; INT64_MIN if none does */
 	uint64_t newest;    /* revision among the overwritten entries */
-	bool has_blobs;     /* that the history has to provide */
+	bool is_divided;
+	bool has_blobs; /* that the history has to provide */
 };
 
 static void add_demand(struct totals *t, uint32_t tenant, uint64_t bytes)
@@ -84,6 +85,10 @@ static int count_entry(struct undo_plan *p, struct totals *t,
 		p->effect.writes += effect_of_put(i->key.len, len);
 	else if (!undo_is_in_place(i)) /* with its change record */
 		p->effect.writes += 2 * effect_of_del(i->key.len);
+	/* An earlier batch may release the chunks that a new name takes. */
+	if (sign > 0 && t->is_divided && !i->kind_now &&
+	    i->from == UNDO_NO_ITEM)
+		list.n = 0;
 	for (size_t n = 0; !err && n < list.n; n++) {
 		memcpy(r.hash, list.hashes + n * BLOB_HASH_LEN, BLOB_HASH_LEN);
 		tally_buf_put(&t->references, &r, sizeof(r));
@@ -464,7 +469,8 @@ static int check_as(struct undo_plan *p, enum form form)
 {
 	struct totals t = {.references = tally_buf(SIZE_MAX),
 	    .demands = tally_buf(SIZE_MAX),
-	    .peak = {INT64_MIN, INT64_MIN, INT64_MIN}};
+	    .peak = {INT64_MIN, INT64_MIN, INT64_MIN},
+	    .is_divided = form == BATCHES};
 	int err;
 
 	p->summary.n[UNDO_F_PROBLEM] = UNDO_OK;

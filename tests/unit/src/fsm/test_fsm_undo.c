@@ -736,7 +736,7 @@ END_TEST
 
 START_TEST(the_summary_has_a_fixed_encoding)
 {
-	static const uint8_t golden[2 + 8 * 13] = {13, 7, [9] = 2, [105] = 'k'};
+	static const uint8_t golden[2 + 8 * 15] = {15, 7, [9] = 2, [121] = 'k'};
 	const struct tally_bytes bytes = tally_bytes(golden, sizeof(golden));
 
 	ck_assert_int_eq(undo_summary_decode(bytes, &summary), 0);
@@ -746,7 +746,7 @@ START_TEST(the_summary_has_a_fixed_encoding)
 	undo_summary_encode(&summary, &f.txn);
 	ck_assert(tally_bytes_eq(tally_buf_bytes(&f.txn), bytes));
 	ck_assert_int_eq(
-	    undo_summary_decode(tally_bytes(golden, 104), &summary),
+	    undo_summary_decode(tally_bytes(golden, 120), &summary),
 	    TALLY_ECORRUPT);
 }
 END_TEST

@@ -511,16 +511,14 @@ static void must_be_like(const struct state *goal, bool with_links)
 	tally_buf_fini(&b.bytes);
 }
 
-/* A tiny history may lack the room for a chunk that is unused between two
- * batches. A resumed revert may find the start of its ranges trimmed, or give
- * an implicit directory a record. */
-static bool may_stop(bool is_resumed)
+/* A resumed revert may find the start of its ranges trimmed from a tiny
+ * history, or give an implicit directory a record. */
+static bool may_stop_resumed(void)
 {
 	const uint64_t problem = summary.n[UNDO_F_PROBLEM];
 
-	return problem == UNDO_UNRECOVERABLE ||
-	       (is_resumed && (problem == UNDO_OUT_OF_RANGE ||
-				  problem == UNDO_OVER_QUOTA));
+	return problem == UNDO_OUT_OF_RANGE || problem == UNDO_OVER_QUOTA ||
+	       problem == UNDO_UNRECOVERABLE;
 }
 
 /* Batches must end as the atomic revert does. If that is refused, none runs. */
@@ -545,7 +543,7 @@ static void try_batches(struct cmd op, between_fn *between)
 		MUST(is_accepted, "only the atomic revert is refused");
 		/* A batch does not know of the names that are skipped. */
 		must_be_like(&atomic, !has_skipped);
-	} else if (!may_stop(between != go_on)) {
+	} else if (between == go_on || !may_stop_resumed()) {
 		MUST(!is_accepted && revision() == before,
 		    "the batches are refused: problem %" PRIu64
 		    ", conflict %" PRIu64 " of \"%.*s\"",
