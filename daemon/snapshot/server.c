@@ -124,7 +124,20 @@ struct create_job {
 	struct job job;
 	struct snapshot_file *file;
 	uint64_t checked; /* free space was checked up to this size */
+	uint64_t index;   /* of the finished copy */
+	bool may_announce;
 };
+
+/* Let the transfer begin, if the disk can take the rest of the copy. */
+static void make_announce(struct create_job *m)
+{
+	struct snapshot *c = m->job.arg;
+	const uint64_t size = store_copy_size(m->file->path);
+
+	m->may_announce = false;
+	if (!snapshot_check_space(c, c->copies_dir, size + SPACE_CHECK_BYTES))
+		m->file->announced = size;
+}
 
 static int on_bytes(const void *p, size_t len, void *arg)
 {
@@ -134,16 +147,18 @@ static int on_bytes(const void *p, size_t len, void *arg)
 
 	if (atomic_load(&c->cancel))
 		return TALLY_EINTR;
-	if (m->file->size + len > m->checked) {
+	if (m->file->written + len > m->checked) {
 		err = snapshot_check_space(c, c->copies_dir, SPACE_CHECK_BYTES);
-		m->checked = m->file->size + SPACE_CHECK_BYTES;
+		m->checked = m->file->written + SPACE_CHECK_BYTES;
 	}
 	if (!err)
-		err = tally_file_write_at(
-		    m->file->fd, m->file->size, tally_bytes(p, len), "", NULL);
+		err = tally_file_write_at(m->file->fd, m->file->written,
+		    tally_bytes(p, len), "", NULL);
 	if (err)
 		return err;
-	m->file->size += len;
+	m->file->written += len;
+	if (m->may_announce && m->file->written >= STORE_COPY_HEAD_BYTES)
+		make_announce(m);
 	return 0;
 }
 
@@ -151,7 +166,9 @@ static int make_try(struct create_job *m, bool is_compact)
 {
 	const struct snapshot *c = m->job.arg;
 
-	m->file->size = m->checked = 0;
+	m->file->announced = 0;
+	m->file->written = m->checked = 0;
+	m->may_announce = is_compact && !m->file->is_verified;
 	return store_copy(c->opts.store, is_compact, on_bytes, m);
 }
 
@@ -183,8 +200,29 @@ static int on_make(struct job *j)
 		store_report_corruption(
 		    STORE_FAULT_FILE, "a new snapshot failed verification");
 	if (!err)
-		f->index = st.applied_index;
+		m->index = st.applied_index;
 	return err;
+}
+
+/* Respond to the requests that wait for f. */
+static void server_release(struct snapshot *c, struct snapshot_file *f, int err)
+{
+	list_each_safe(n, next, &f->waiting)
+	{
+		struct snapshot_wait *w =
+		    list_of(n, struct snapshot_wait, node);
+
+		if (err)
+			server_refuse(w->req, err);
+		else if (f->index >= w->want.index)
+			server_reply_open(c, f, w->req);
+		else if (f->is_ready) /* not applied yet */
+			server_refuse(w->req, TALLY_EAGAIN);
+		else
+			continue;
+		list_del(n);
+		free(w);
+	}
 }
 
 static void on_made(struct job *j)
@@ -196,6 +234,9 @@ static void on_made(struct job *j)
 	const int err = j->err;
 
 	f->is_ready = !err;
+	f->has_failed = err;
+	f->index = m->index;
+	f->size = f->written;
 	f->njobs--;
 	f->used_ms = now_ms;
 	if (err)
@@ -206,20 +247,10 @@ static void on_made(struct job *j)
 		    F_U64("index", f->index), F_U64("bytes", f->size),
 		    F_I64("duration_ms", now_ms - f->since_ms), F_END);
 	metrics_add(err ? METRIC_COPIES_FAILED : METRIC_COPIES_MADE, 1);
-	for (struct list *n = list_pop(&f->waiting); n;
-	     n = list_pop(&f->waiting)) {
-		struct snapshot_wait *w =
-		    list_of(n, struct snapshot_wait, node);
-
-		if (err)
-			server_refuse(w->req, err);
-		else if (f->index < w->want.index) /* not applied yet */
-			server_refuse(w->req, TALLY_EAGAIN);
-		else
-			server_reply_open(c, f, w->req);
-		free(w);
-	}
+	server_release(c, f, err);
 	if (err)
+		f->nusers = 0;
+	if (err && !f->njobs)
 		server_remove(c, f);
 	free(m);
 }
@@ -235,6 +266,7 @@ static struct snapshot_file *server_make(struct snapshot *c, bool is_verified)
 	f->path = tally_format("%s/%s", c->copies_dir, name);
 	f->fd = -1;
 	f->since_ms = tally_clock_mono_ms();
+	f->index = apply_visible(c->opts.apply);
 	f->njobs = 1;
 	f->is_verified = is_verified;
 	list_init(&f->waiting);
@@ -256,7 +288,8 @@ static struct snapshot_file *server_find(struct snapshot *c, uint64_t number)
 		struct snapshot_file *f =
 		    list_of(n, struct snapshot_file, node);
 
-		if (f->number == number && f->is_ready)
+		if (f->number == number && !f->has_failed &&
+		    (f->is_ready || (f->size && f->announced)))
 			return f;
 	}
 	return NULL;
@@ -265,7 +298,7 @@ static struct snapshot_file *server_find(struct snapshot *c, uint64_t number)
 static bool server_suits(
     const struct snapshot_file *f, const struct msg_snapshot *want)
 {
-	if (want->is_verified && !f->is_verified)
+	if (f->has_failed || (want->is_verified && !f->is_verified))
 		return false;
 	return !f->is_ready || f->index >= want->index;
 }
@@ -373,6 +406,8 @@ static void server_read(struct snapshot *c, struct transport_req *r)
 		err = TALLY_ENOTFOUND;
 	if (!err && (m.offset > f->size || m.len > f->size - m.offset))
 		err = TALLY_ERANGE;
+	if (!err && m.offset + m.len > f->written)
+		err = TALLY_EAGAIN;
 	if (!err && c->server.nreads >= SNAPSHOT_READS_MAX)
 		err = TALLY_EBUSY;
 	if (err) {
@@ -444,6 +479,8 @@ void snapshot_server_tick(struct snapshot *c, int64_t now_ms)
 		struct snapshot_file *f =
 		    list_of(n, struct snapshot_file, node);
 
+		if (!f->is_ready && !f->has_failed && (f->size = f->announced))
+			server_release(c, f, 0);
 		is_busy = is_busy || !f->is_ready ||
 			  now_ms - f->used_ms < 2 * (int64_t)SNAPSHOT_TICK_MS;
 		if (f->njobs == 0 &&

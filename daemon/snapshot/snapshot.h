@@ -11,9 +11,9 @@
  * snapshot is removed when its last user closes it or opens another, or after
  * SNAPSHOT_KEEP_MS without a read.
  *
- * The receiver verifies every snapshot. The source does so too only on request,
- * which the receiver makes for a repair, and after a snapshot was corrupt or
- * did not fit.
+ * The transfer begins while the copy is being written, and the receiver
+ * verifies it. On request, the source finishes and verifies it first: for a
+ * repair, and after a snapshot was corrupt or did not fit.
  *
  * The peer thread owns all state. Two workers do the file I/O, one for short
  * and one for long jobs.

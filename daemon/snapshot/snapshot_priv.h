@@ -22,11 +22,15 @@ enum snapshot_pool { SNAPSHOT_SHORT, SNAPSHOT_LONG, SNAPSHOT_POOLS };
 struct snapshot_file {
 	struct list node;
 	uint64_t number; /* random identifier */
-	uint64_t index;
-	uint64_t size;
+	uint64_t index;  /* until it is ready, a lower bound */
+	uint64_t size;   /* 0 until it is offered, which may be before that */
+	/* Set by the worker that creates it. The second is its final size, or 0
+	 * if it must not be read yet. */
+	_Atomic uint64_t written, announced;
 	char *path;
 	int fd;
 	bool is_ready;
+	bool has_failed;
 	bool is_verified; /* or will be, before it is ready */
 	int64_t since_ms;
 	int64_t used_ms;

@@ -214,6 +214,10 @@ int store_compact(
 typedef int (*store_copy_fn)(const void *p, size_t len, void *arg);
 int store_copy(struct store *s, bool is_compact, store_copy_fn fn,
     void *arg) TALLY_MUST_CHECK;
+/* Return the size in bytes that a compacting copy will have, given a file with
+ * at least its first STORE_COPY_HEAD_BYTES, or 0 if that cannot be read. */
+enum { STORE_COPY_HEAD_BYTES = 1 << 20 };
+uint64_t store_copy_size(const char *path);
 /* Verify a snapshot file as store_verify does, and read its counters. Fails
  * with TALLY_ECORRUPT if it is invalid or belongs to another cluster than s. */
 int store_copy_state(struct store *s, const char *path, bool is_full,

@@ -187,6 +187,15 @@ int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
 
 /* --- inspecting a snapshot */
 
+uint64_t store_copy_size(const char *path)
+{
+	struct page_reader r;
+	const int err = page_reader_open(&r, path, false);
+
+	page_reader_close(&r);
+	return err || r.defects ? 0 : (uint64_t)r.allocated_pages * r.page_size;
+}
+
 int store_copy_state(
     struct store *s, const char *path, bool is_full, struct store_state *out)
 {
