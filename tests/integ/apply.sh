@@ -320,8 +320,9 @@ test_a_large_delete_works_in_batches() {
 	prints junk2 tally list
 	tally set junk2 changed
 	expect_status 2 eval "${undo% --yes*}"
-	expect_err 'All clients will wait'
-	http "revert?revisions=$(echo "$undo" | cut -d ' ' -f 3)&dry_run=true" -X POST | jq -e .pause_warning
+	expect_match 'would revert in [0-9]* batches, not atomically'
+	http "revert?revisions=$(echo "$undo" | cut -d ' ' -f 3)&dry_run=true" -X POST |
+		jq -e '.batches > 1 and .pause_warning == null'
 	expect_status 0 tally apply "$work/before" junk --dry-run
 	expect_err 'All clients will wait'
 	eval "$undo" >/dev/null

@@ -31,7 +31,7 @@ WITHOUT_CONTENTS = """
     fs_stat fs_unlink fs_mkdir fs_mknod fs_rmdir fs_ttl fs_xattr_delete fs_lock fs_unlock
     fs_lock_test lock_open lock_acquire lock_renew lock_release lock_revoke lock_wait lock_show
     lock_list disconnect_local disconnect_all rollout rollout_report rollout_control
-    history_status history_limits history_exclude history_include history_purge
+    history_status history_limits history_exclude history_include history_purge revert_status
     backup_list backup_survey backup_show backup_delete backup_status backup_verify
     backup_verify_status backup_diff backup_drill backup_drill_status backup_accept restore_status
     archive_ranges archive_status key_create key_revoke key_disable key_enable key_list key_show

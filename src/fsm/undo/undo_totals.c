@@ -15,8 +15,7 @@ enum {
 	/* Bytes of a change in the history besides its strings, rounded up. */
 	CHANGE_BYTES = 256,
 	BATCH_BYTES = 4 << 20, /* of writes and history that end a batch */
-	/* What a small revert may examine, for each entry that it may change.
-	 */
+	/* What a small revert may examine, per entry that it may change. */
 	CHANGES_PER_ENTRY = 2,
 	ACCESS_STEPS_PER_ENTRY = 20,
 	/* The items that end a batch, and the most that fit in a log entry with

@@ -178,6 +178,7 @@ START_TEST(copy_holds_the_state)
 {
 	struct store_state st;
 	struct store_txn *t;
+	struct stat whole;
 	char hex[2][STATE_HASH_HEX_LEN];
 
 	fetch(leader);
@@ -188,6 +189,10 @@ START_TEST(copy_holds_the_state)
 	state_hash_hex(&st.hash, hex[1]);
 	ck_assert_str_eq(hex[0], hex[1]);
 	store_abort(t);
+	/* Its first two pages tell its size. */
+	ck_assert_int_eq(stat(file, &whole), 0);
+	ck_assert_int_eq(truncate(file, 2 * sysconf(_SC_PAGESIZE)), 0);
+	ck_assert_uint_eq(store_copy_size(file), (uint64_t)whole.st_size);
 }
 END_TEST
 
