@@ -9,6 +9,7 @@ import random
 import re
 import shlex
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -210,12 +211,14 @@ def write_during(revert, node, start, step):
 
 def test_a_revert_reports_its_progress_and_stops_with_its_client(sandbox, small):
     fill(small.api, "old", 2 * PAIRS)
-    fill(small.api, None, 2 * PAIRS)
+    last = fill(small.api, None, 2 * PAIRS)
     with small.client() as client:
         client.send("POST", "revert?space=keys&path=d&yes=true")
-        while not (progress := small.api.expect(200, "GET", "revert").json)["done"]:
-            pass
-        assert progress["total"] == 2 * PAIRS
+        deadline = time.monotonic() + 60
+        while revision(small) < last + 2:  # a pause between the requests could miss the end
+            assert time.monotonic() < deadline, "the revert has not begun"
+        progress = small.api.expect(200, "GET", "revert").json
+        assert progress["done"] and progress["total"] == 2 * PAIRS
     wait_for(lambda: not small.api.expect(200, "GET", "revert").json["step"], "the end of the revert")
     assert 0 < len(contents(small)) < 2 * PAIRS
     assert "continuing the revert" in small.tally("revert", "d", "--dry-run", on_socket=True).out
@@ -362,8 +365,7 @@ def test_the_undo_of_a_deletion_covers_a_batch_whose_response_is_lost(sandbox, n
     node.tally("load", input="".join(f'{{"key":"d/{n}","value":"x"}}\n' for n in range(30000)))
     start = revision(node)
     deletion = start_tally(sandbox, node.remote_env(), "--timeout", 2, "delete", "-r", "--yes", "d")
-    while deletion.stdout.readline() != "D d/9999\n":
-        pass
+    assert "D d/9999\n" in iter(deletion.stdout.readline, "")
     await_batch(deletion, node, start)
     with node.paused():
         command = re.search(r"tally (revert .*)", deletion.communicate()[0])[1]
