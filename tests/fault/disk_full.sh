@@ -86,11 +86,12 @@ has_reserve() {
 	[ "$(stat -c %s "$disk/data/reserve")" -gt 65536 ]
 }
 
-# Consume all free space, including what the reserve and the log release.
+# Consume all free space, including what the reserve and the log release. The
+# node may release the reserve at any moment, so measure the space after that.
 exhaust_space() {
 	exhaust_until=$(($(date +%s) + 120))
-	until [ "$(free_bytes)" -lt 1000000 ] && ! has_reserve &&
-		! can_write 2>/dev/null; do
+	until ! has_reserve && ! can_write 2>/dev/null &&
+		[ "$(free_bytes)" -lt 1000000 ]; do
 		[ "$(date +%s)" -lt "$exhaust_until" ] ||
 			fail "$(free_bytes) bytes free, $(ls "$disk/data")"
 		cat /dev/zero >>"$disk/filler" 2>/dev/null || :
