@@ -37,6 +37,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* Skipping an item can cause further conflicts. After this many rounds, the
  * plan is refused. */
@@ -353,16 +354,40 @@ static unsigned final_kind(const struct undo_plan *p, const struct undo_item *i)
 	return is_planned(p, i) ? i->kind_wanted : i->kind_now;
 }
 
+/* Check whether i was a directory without a record at a revision. */
+static int was_implicit(struct undo_plan *p, const struct undo_item *i,
+    uint64_t revision, bool *out)
+{
+	struct history_view view;
+	const struct query_scope then = {.space = (enum tally_space)i->key.p[0],
+	    .tenant = undo_tenant(i),
+	    .past = &view};
+	struct tally_attr attr = {0};
+	int err = history_view_open(p->txn, then.tenant, revision, &view);
+
+	if (!err)
+		err = query_stat(p->txn, &then, entry_key_path(i->key), &attr);
+	history_view_close(&view);
+	*out = !err && attr.flags & TALLY_ATTR_IMPLICIT;
+	return fsm_is_local(err) ? err : 0;
+}
+
 /* Plan to give a missing ancestor the record that it had with its child. */
 static int restore_parent(
     struct undo_plan *p, struct undo_item *dir, const struct undo_item *child)
 {
 	struct undo_item then = {.key = dir->key, .target = child->target};
+	bool is_undone = false;
 	struct entry e;
 	int err = undo_target(p, &then, &e);
 
 	if (err || e.kind != TALLY_KIND_DIR)
 		return fsm_is_local(err) ? err : 0;
+	/* The record may come from a selected chmod or chown. */
+	if (p->op.type == CMD_REVERT && dir->flags & UNDO_SELECTED)
+		err = was_implicit(p, dir, dir->target, &is_undone);
+	if (err || is_undone)
+		return err;
 	dir->flags &= (uint16_t) ~(UNDO_SELECTED | UNDO_EXPIRED);
 	dir->target = then.target;
 	dir->kind_wanted = TALLY_KIND_DIR;
@@ -423,14 +448,14 @@ static int has_children(struct undo_plan *p, struct undo_item *i, bool *out)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Check whether the target of i is a directory without a record. */
-static int was_implicit(struct undo_plan *p, struct undo_item *i, bool *out)
+/* Check whether the directory i is to exist without a record. It has no change
+ * of its own when it vanishes with its entries, so its target may be later than
+ * theirs. It then takes the earliest of those that have an entry. */
+static int is_to_be_implicit(
+    struct undo_plan *p, struct undo_item *i, bool *out)
 {
-	struct history_view view;
-	const struct query_scope then = {.space = (enum tally_space)i->key.p[0],
-	    .tenant = undo_tenant(i),
-	    .past = &view};
-	struct tally_attr attr = {0};
+	const struct undo_item *const end = p->items + p->count;
+	uint64_t target = i->target;
 	int err;
 
 	/* Only skipped entries can remain below one that is not staged. */
@@ -438,12 +463,18 @@ static int was_implicit(struct undo_plan *p, struct undo_item *i, bool *out)
 	       (!p->summary.n[UNDO_F_CONFLICTS] || i->flags & UNDO_FILLED);
 	if (undo_is_staged(p))
 		return 0;
-	err = history_view_open(p->txn, then.tenant, i->target, &view);
-	if (!err)
-		err = query_stat(p->txn, &then, entry_key_path(i->key), &attr);
-	history_view_close(&view);
-	*out = !err && attr.kind == TALLY_KIND_DIR;
-	return fsm_is_local(err) ? err : 0;
+	err = was_implicit(p, i, target, out);
+	if (err || *out)
+		return err;
+	for (const struct undo_item *below = i + 1;
+	     below < end && tally_bytes_starts(below->key, i->key); below++)
+		if (below->key.p[i->key.len] == '/' && below->kind_wanted)
+			target = MIN(target, below->target);
+	if (target < i->target)
+		err = was_implicit(p, i, target, out);
+	if (*out)
+		i->target = target;
+	return err;
 }
 
 /* Decide on a directory that is to lose its record, but not all its entries. */
@@ -451,7 +482,7 @@ static int keep_directory(struct undo_plan *p, struct undo_item *i)
 {
 	struct fsm_entry cur;
 	bool is_implicit;
-	int err = was_implicit(p, i, &is_implicit);
+	int err = is_to_be_implicit(p, i, &is_implicit);
 
 	if (!err)
 		err = undo_current(p, i->key, &cur);

@@ -289,6 +289,14 @@ static bool is_complete(void)
 	return !summary.n[UNDO_F_CONFLICTS] && !summary.n[UNDO_F_EXPIRED];
 }
 
+static bool has_only_full_directories(const struct undo_plan *p)
+{
+	for (const struct undo_item *i = p->items; i < p->items + p->count; i++)
+		if (i->conflict && i->conflict != UNDO_NOT_EMPTY)
+			return false;
+	return p->summary.n[UNDO_F_CONFLICTS] && !p->summary.n[UNDO_F_EXPIRED];
+}
+
 /* Run a revert or restore, which must do what its preview says. Unless it omits
  * something, its scope must then equal goal, which may be NULL. */
 static void undo(struct cmd op, const struct state *goal)
@@ -300,6 +308,8 @@ static void undo(struct cmd op, const struct state *goal)
 	const bool has_gaps = p.gaps.len, has_items = p.count;
 
 	MUST(!err, "planning fails: %s", tally_err_name(err));
+	MUST(!goal || has_gaps || !has_only_full_directories(&p),
+	    "a directory is not empty, although all later changes are undone");
 	if (has_items && !p.summary.n[UNDO_F_PROBLEM])
 		predict(&p);
 	undo_plan_fini(&p);
@@ -526,12 +536,13 @@ static void try_batches(struct cmd op, between_fn *between)
 {
 	const uint64_t before = revision();
 	const size_t trace_len = trace.len;
-	bool is_accepted, has_expired, has_skipped;
+	bool is_accepted, has_expired;
+	uint64_t skipped;
 
 	RUN_MUST(!store_savepoint(t));
 	is_accepted = commit(op);
 	has_expired = revision() != before + f.r.changed;
-	has_skipped = summary.n[UNDO_F_CONFLICTS];
+	skipped = summary.n[UNDO_F_CONFLICTS];
 	state_copy(&atomic);
 	store_rollback(t);
 	trace.len = trace_len;
@@ -541,8 +552,10 @@ static void try_batches(struct cmd op, between_fn *between)
 	f.r.err = 0;
 	if (revert_in_batches(op, between)) {
 		MUST(is_accepted, "only the atomic revert is refused");
-		/* A batch does not know of the names that are skipped. */
-		must_be_like(&atomic, !has_skipped);
+		/* A batch does not know of the names that are skipped, and may
+		 * resolve a conflict for the plan that resumes it. */
+		if (between == go_on || summary.n[UNDO_F_CONFLICTS] >= skipped)
+			must_be_like(&atomic, !skipped);
 	} else if (between == go_on || !may_stop_resumed()) {
 		MUST(!is_accepted && revision() == before,
 		    "the batches are refused: problem %" PRIu64
@@ -940,6 +953,22 @@ static void revert_in_company(struct cmd op)
 	tally_buf_fini(&foreign_keys);
 }
 
+/* Automatic directories follow their entries. One may thus get another record
+ * with UNDO_SKIP, and may vanish if an interrupted revert had left it empty. */
+static bool can_revert_to(uint64_t point, const struct cmd *op)
+{
+	const struct state *s = &states[point];
+
+	if (!s->is_known)
+		return false;
+	for (const struct record *r = s->records; r < s->records + s->count;
+	     r++)
+		if (r->e.is_automatic &&
+		    (op->undo.policy == UNDO_SKIP || !has_entries(s, r->key)))
+			return false;
+	return true;
+}
+
 static void random_undo(void)
 {
 	const unsigned back =
@@ -960,6 +989,8 @@ static void random_undo(void)
 		op.undo.ranges.len = 0;
 	}
 	op.undo.policy = pick(UNDO_SKIP + 1);
+	if (!kind && !*top && !op.caller.uid && can_revert_to(point, &op))
+		goal = &states[point];
 	/* With a backup, the history need not retain what is overwritten. */
 	op.undo.saved_revision = !op.caller.uid && pick(2) ? revision() : 0;
 	if (kind < 4 && !uses[EXPIRY] && !pick(4))
@@ -974,8 +1005,8 @@ static void random_undo(void)
 		random_apply(goal);
 }
 
-START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 100, 104,
-    133, 165, 180, 330, 333, 351, 815, 850, 1794962043)
+START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 45, 100,
+    104, 133, 148, 165, 180, 330, 333, 351, 815, 850, 1794962043)
 {
 	seed = run_seed();
 	for (int i = 0; i < HISTORIES; i++) {
