@@ -121,6 +121,16 @@ test_a_terminal_is_asked() {
 	done
 }
 
+test_a_terminal_gets_a_short_preview() {
+	mkdir long
+	seq -f long/file%g 300 | xargs touch
+	tally apply long /keys/long --yes
+	expect_status 0 script -qec 'tally revert long --dry-run' /dev/null
+	[ "$(grep -c long/file "$work/out")" -le 100 ] || fail "the preview is too long"
+	expect_match 'further changes'
+	[ "$(tally revert long --dry-run | grep -c long/file)" = 300 ] || fail "a pipe lacks paths"
+}
+
 test_a_pipe_gets_every_path_of_an_edit() {
 	local count
 	mkdir many

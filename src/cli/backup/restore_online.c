@@ -20,7 +20,7 @@
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
 
-enum { PIECE_BYTES = 1 << 20 };
+enum { PIECE_BYTES = 1 << 20, TERMINAL_CHANGES_MAX = 100 };
 
 /* How the confirmation of a restore names what the preview has read. */
 enum origin {
@@ -51,10 +51,16 @@ static void print_path(const cJSON *change)
 
 static void print_entries(const cJSON *json)
 {
+	const bool is_terminal = isatty(STDOUT_FILENO);
 	const cJSON *item;
+	int count = 0;
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "changes"))
 	{
+		if (is_terminal && ++count > TERMINAL_CHANGES_MAX) {
+			(void)puts("(to see further changes, add `| less`)");
+			break;
+		}
 		(void)printf("%-6s  ", cli_field(item, "op"));
 		print_path(item);
 		(void)putchar('\n');
