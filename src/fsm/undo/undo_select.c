@@ -663,8 +663,13 @@ static int check_after_base(struct undo_plan *p, struct undo_item *i)
 		err = history_index_find(&x, after);
 	for (; !err && !(err = history_index_change(&x, &c));
 	     err = history_index_next(&x)) {
-		if (is_side_effect(&c))
+		if (is_side_effect(&c)) {
+			/* One batch deals with all the names of a file. */
+			has_own |= c.kind == HISTORY_ATTR &&
+				   c.first_batch == p->op.undo.batch.first &&
+				   !(i->flags & UNDO_OVERTAKEN);
 			continue;
+		}
 		if (c.command != CMD_REVERT) {
 			i->flags |= UNDO_OVERTAKEN;
 			return 0;

@@ -531,18 +531,32 @@ static bool may_stop_resumed(void)
 	       problem == UNDO_UNRECOVERABLE;
 }
 
+/* A name that was changed later, but is equal to its target, has no conflict. A
+ * resumed revert does not know that it has linked it, and may link it anew. */
+static bool may_link_twice(const struct cmd *op)
+{
+	struct undo_plan p;
+	bool may = false;
+
+	RUN_MUST(!undo_plan_make(t, op, f.now_ns / NS_PER_MS, UINT64_MAX, &p));
+	for (const struct undo_item *i = p.items; i < p.items + p.count; i++)
+		may |= i->flags & UNDO_OVERTAKEN && i->flags & UNDO_LINKED;
+	undo_plan_fini(&p);
+	return may;
+}
+
 /* Batches must end as the atomic revert does. If that is refused, none runs. */
 static void try_batches(struct cmd op, between_fn *between)
 {
 	const uint64_t before = revision();
 	const size_t trace_len = trace.len;
-	bool is_accepted, has_expired;
-	uint64_t skipped;
+	const bool knows_links = between == go_on || !may_link_twice(&op);
+	bool is_accepted, has_expired, has_skipped;
 
 	RUN_MUST(!store_savepoint(t));
 	is_accepted = commit(op);
 	has_expired = revision() != before + f.r.changed;
-	skipped = summary.n[UNDO_F_CONFLICTS];
+	has_skipped = summary.n[UNDO_F_CONFLICTS];
 	state_copy(&atomic);
 	store_rollback(t);
 	trace.len = trace_len;
@@ -552,10 +566,8 @@ static void try_batches(struct cmd op, between_fn *between)
 	f.r.err = 0;
 	if (revert_in_batches(op, between)) {
 		MUST(is_accepted, "only the atomic revert is refused");
-		/* A batch does not know of the names that are skipped, and may
-		 * resolve a conflict for the plan that resumes it. */
-		if (between == go_on || summary.n[UNDO_F_CONFLICTS] >= skipped)
-			must_be_like(&atomic, !skipped);
+		/* A batch does not know of the names that are skipped. */
+		must_be_like(&atomic, knows_links && !has_skipped);
 	} else if (between == go_on || !may_stop_resumed()) {
 		MUST(!is_accepted && revision() == before,
 		    "the batches are refused: problem %" PRIu64
@@ -1006,7 +1018,7 @@ static void random_undo(void)
 }
 
 START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 45, 100,
-    104, 133, 148, 165, 180, 330, 333, 351, 815, 850, 1794962043)
+    104, 133, 148, 154, 165, 180, 330, 333, 351, 815, 850, 1794962043)
 {
 	seed = run_seed();
 	for (int i = 0; i < HISTORIES; i++) {
