@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The commands of doc/INSTALL.md lead to three nodes with TLS, encrypted backups
-# in a bucket, and an operations host. Its cron job then loses no write and no
-# backup while certificates, a machine and the host's key are replaced.
+# The commands of the README and doc/INSTALL.md lead to three nodes with TLS,
+# encrypted backups in a bucket, and an operations host. Its cron job then loses no
+# write and no backup while certificates, a machine and the host's key are replaced.
 set -eu
 . "${top_srcdir:?}/tests/ship/lib.sh"
 . "$top_srcdir/tests/guides/runbook"
@@ -16,6 +16,15 @@ new_node() {
 	[ $# -eq 1 ] || on "db$1" useradd --system --user-group --uid "$2" tally
 	install_packages "db$1"
 	serve_ssh "db$1"
+}
+
+# readme MACHINE: run the command that the README shows after that machine's prompt.
+readme() {
+	local command
+	command=$(sed -n "/^  $1# /{ s///; /|\$/N; s|BUCKET/PATH|my-bucket/production|; p; }" \
+		"$top_srcdir/README")
+	[ -n "$command" ] || fail "the README has no command for $1"
+	on "$1" sh -ec "$command" || fail "the README's command failed on $1"
 }
 
 check_node() {
@@ -78,14 +87,15 @@ minio_host=10.0.0.254
 start_minio
 s3_curl my-bucket -X PUT
 credentials >"$work/db1/root/root/credentials"
-runbook db1 init
+readme db1
+runbook db1 init # the same, which may be repeated
 create_client
 documented ops save-settings
-runbook db2 join
+readme db2
 runbook db3 join
 
 step "an operations host needs no options and no administrator's key"
-runbook ops client
+readme ops
 runbook ops first-data
 start_job
 expect 600 on ops stat -c %a /etc/tally/key
