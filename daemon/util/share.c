@@ -118,6 +118,7 @@ const char *share_pool_name(enum share_pool pool)
 	    [SHARE_DUMPS] = "dumps",
 	    [SHARE_LOADS] = "loads",
 	    [SHARE_HISTORY_SCANS] = "history_scans",
+	    [SHARE_REVERTS] = "reverts",
 	    [SHARE_PAST_READS] = "past_reads",
 	    [SHARE_KEY_CREATIONS] = "key_creations",
 	    [SHARE_BACKUP_JOBS] = "backup_jobs",

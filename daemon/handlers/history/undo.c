@@ -14,14 +14,13 @@
 enum {
 	RUNNING_MAX = 4,
 	RUNNING_PER_TENANT_MAX = 2,
-	WAITING_MAX = 256,
+	REVERTS_MAX = 256, /* that run or wait */
 	RANGES_MAX = 1024,
 };
 
 struct undos {
 	struct job_pool *pool;
 	struct list waiting; /* oldest first */
-	size_t waiting_count;
 	struct undo *running[RUNNING_MAX];
 };
 
@@ -155,26 +154,60 @@ static struct undo **find_slot(struct undos *s, const struct undo *u)
 	return own < RUNNING_PER_TENANT_MAX ? slot : NULL;
 }
 
+/* Report whether a job of u's API key, or else of its user, is running. */
+static bool is_client_running(const struct undos *s, const struct undo *u)
+{
+	const struct cmd_caller *own = &u->request->client.caller;
+
+	for (size_t i = 0; i < RUNNING_MAX; i++) {
+		const struct cmd_caller *other =
+		    s->running[i] ? &s->running[i]->request->client.caller
+				  : NULL;
+
+		if (other && tally_bytes_eq(own->key_id, other->key_id) &&
+		    (own->key_id.len || own->uid == other->uid))
+			return true;
+	}
+	return false;
+}
+
+/* Take u from the queue, unless it must wait for a slot. */
+static void try_start(struct undos *s, struct undo *u)
+{
+	struct undo **slot = find_slot(s, u);
+	int err;
+
+	if (u->is_abandoned) {
+		list_del(&u->waiting);
+		undo_finish(u, TALLY_EINTR);
+		return;
+	}
+	if (!slot)
+		return;
+	list_del(&u->waiting);
+	u->job = (struct job){.run = undo_run, .done = on_done, .arg = u->host};
+	err = job_submit(s->pool, &u->job);
+	if (err)
+		undo_finish(
+		    u, request_fail(u->request, err, "%s", u->job.msg.text));
+	else
+		*slot = u;
+}
+
+/* A preview can take seconds, so one client's queue must not precede all
+ * others. */
 static void start_waiting(struct undos *s)
 {
 	list_each_safe(i, next, &s->waiting)
 	{
 		struct undo *u = list_of(i, struct undo, waiting);
-		struct undo **slot = find_slot(s, u);
-		int err;
 
-		if (!slot)
-			continue;
-		list_del(i);
-		s->waiting_count--;
-		u->job = (struct job){
-		    .run = undo_run, .done = on_done, .arg = u->host};
-		err = job_submit(s->pool, &u->job);
-		if (err)
-			undo_finish(u, request_fail(u->request, err, "%s",
-					   u->job.msg.text));
-		else
-			*slot = u;
+		if (!is_client_running(s, u))
+			try_start(s, u);
+	}
+	list_each_safe(i, next, &s->waiting)
+	{
+		try_start(s, list_of(i, struct undo, waiting));
 	}
 }
 
@@ -190,15 +223,13 @@ int undo_submit(struct undo *u)
 	struct undos *s = host_state(r->host, &undo_service);
 	int err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
 
+	if (!err)
+		err = request_hold(r, SHARE_REVERTS, 1, REVERTS_MAX);
 	if (err)
 		return err;
-	if (s->waiting_count >= WAITING_MAX)
-		return request_fail(r, TALLY_EBUSY,
-		    "too many reverts and restores are waiting; try again");
 	(void)request_ref(r);
 	http_req_on_gone(r->http, on_gone, u);
 	list_add_tail(&s->waiting, &u->waiting);
-	s->waiting_count++;
 	start_waiting(s);
 	return 0;
 }
