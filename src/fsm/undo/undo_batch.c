@@ -34,6 +34,8 @@ struct node {
 	uint32_t parent[FORESTS];
 	uint32_t size; /* of the WANTED set that it represents */
 	uint32_t set;  /* the item whose time counts for this one */
+	/* The number of items plus a revision, so that order_modes can give
+	 * each directory an earlier time of its own. */
 	uint64_t time;
 };
 
@@ -173,7 +175,7 @@ static int make_sets(struct undo_plan *p, struct node *nodes)
 		p->items[n].group = root_of(nodes, REQUIRED, n);
 		if (is_listed(&p->items[n]))
 			nodes[set].time =
-			    MIN(nodes[set].time, p->items[n].target);
+			    MIN(nodes[set].time, p->count + p->items[n].target);
 	}
 	return err;
 }
@@ -197,9 +199,9 @@ static int order_modes(struct undo_plan *p, struct node *nodes)
 		    (err = undo_target(p, i, &wanted)))
 			continue;
 		if (cur.e.mode & ~wanted.mode & ACCESS_BITS)
-			nodes[nodes[n].set].time = UINT64_MAX;
+			nodes[nodes[n].set].time = UINT64_MAX - n;
 		else if (wanted.mode & ~cur.e.mode & ACCESS_BITS)
-			nodes[nodes[n].set].time = 0;
+			nodes[nodes[n].set].time = n;
 	}
 	return err;
 }
