@@ -147,7 +147,7 @@ static void check_space(struct undo_preview *v, struct host *h,
 	v->needs_space = p->effect.grows > 0;
 	if (v->summary.n[UNDO_F_PROBLEM] || (!v->is_dry_run && !is_divided))
 		return;
-	if (is_divided && disk_bytes > budget_retains(node->disk.allowance))
+	if (is_divided && disk_bytes > v->disk_bytes)
 		v->summary.n[UNDO_F_PROBLEM] = UNDO_DISK_FULL;
 	if (!v->needs_space)
 		return;
@@ -173,11 +173,12 @@ int undo_preview_make(struct undo_preview *v, struct host *h,
 	/* This node's disk stands in for the leader's, so it must not keep the
 	 * command from being proposed. */
 	node = node_view(h->parts.node);
+	v->disk_bytes = budget_retains(node.disk.allowance);
 	err = undo_plan_preview(t, v->cmd, cluster_clock_ns() / NS_PER_MS,
-	    v->is_dry_run ? budget_retains(node.disk.allowance) : UINT64_MAX,
-	    opts, out);
+	    v->is_dry_run ? v->disk_bytes : UINT64_MAX, opts, out);
 	v->revision = store_state(t)->revision;
-	v->history_bytes = out->history_bytes;
+	/* A plan without changes has counted nothing. */
+	v->history_bytes = MAX(out->history_bytes, v->pending_bytes);
 	v->summary = out->summary;
 	v->writes = out->effect.writes;
 	check_space(v, h, t, &node, out);

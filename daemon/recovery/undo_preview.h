@@ -24,6 +24,7 @@ struct undo_preview {
 	bool needs_space;  /* a full store or disk does not admit the command */
 	uint64_t writes;   /* see cmd_undo.planned_writes */
 	uint64_t revision; /* of the state that was planned */
+	uint64_t disk_bytes;    /* that the history may gain on this node */
 	uint64_t history_bytes; /* these three are those of the plan */
 	struct tally_buf batches, batch_items;
 	struct undo_list changes, conflicts, gaps;

@@ -34,6 +34,9 @@ static const struct {
 	"stop its writers, run `tally backup create` and restore with --saved ID"},
     [UNDO_DEPENDENT] = {"dependent", "depends on an entry that is skipped",
 	"resolve that conflict"},
+    [UNDO_EXPOSED] = {"exposed",
+	"was in a private directory, which a more open one has replaced",
+	"restrict the new directory with chmod or chown"},
 };
 
 /* Return what precedes the summary's path in its name. */
@@ -285,6 +288,18 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 		return undo_explain(
 		    &(struct cmd){.type = CMD_TREE_COMMIT}, s, msg);
 	}
+}
+
+void undo_explain_irreversible(
+    const struct undo_item *i, struct tally_errmsg *msg)
+{
+	const struct tally_bytes path = entry_key_path(i->key);
+
+	(void)tally_fail(msg, 0,
+	    "you cannot bring back %s%.*s, and perhaps other entries, because of their owners or modes; "
+	    "only root on a node can undo all of this, and you can undo the rest with a path and --skip-conflicts",
+	    tally_name_prefix((enum tally_space)i->key.p[0], path),
+	    (int)MIN(path.len, SHOWN_PATH_MAX), (const char *)path.p);
 }
 
 /* --- results */

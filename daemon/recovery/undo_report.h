@@ -37,6 +37,9 @@ int undo_explain_empty(
     const struct cmd *cmd, const char *source, struct tally_errmsg *msg);
 /* Like undo_explain, for the commands of an apply. */
 int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg);
+/* Put the warning about the result of undo_find_irreversible in msg. */
+void undo_explain_irreversible(
+    const struct undo_item *i, struct tally_errmsg *msg);
 
 /* Append the counts to an object that has begun. Unless revision is 0, add it
  * and the command that undoes it; saved is the backup that cmd names,

@@ -322,7 +322,8 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	c->waits_for = waits_for;
 	if (err == TALLY_EINTR)
 		err = tally_fail(&c->msg, ctl_abandoned(c),
-		    "interrupted; the command may still take effect, so check before you repeat it");
+		    "interrupted; the command may still take effect, or stop partway as a large revert does, "
+		    "so check before you repeat it");
 	cJSON_Delete(document);
 	return err;
 }

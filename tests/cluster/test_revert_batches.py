@@ -8,12 +8,15 @@ import os
 import random
 import re
 import shlex
+import signal
+import socket
+import struct
 import subprocess
 import time
 from pathlib import Path
 
 import pytest
-from tallytest import Client, Cluster, Node, seed, wait_for
+from tallytest import Client, Cluster, Node, run, seed, wait_for
 from tallytest.process import environment
 
 SMALL = {"TEST_BATCH_ENTRIES": "4"}
@@ -182,6 +185,28 @@ def test_no_batch_exposes_the_entries_of_a_private_directory(small, start, steps
         assert mode.endswith("700") or "secret" not in contents(small, "--at", at).values(), at
 
 
+@pytest.mark.parametrize("was, mistake", [(755, 777), (755, 700)])
+def test_the_modes_of_many_directories_return_in_batches(small, was, mistake):
+    before = max(small.api.expect(200, "POST", f"fs/mkdir?path=d{n}&perm={was}").revision for n in range(40))
+    for n in range(40):
+        small.api.expect(200, "POST", f"fs/setattr?path=d{n}&perm={mistake}")
+    assert "would revert in 10 batches" in small.tally("revert", "--since", before, "--dry-run").out
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("count", [1, 40])
+def test_an_automatic_directory_that_was_empty_remains(small, count):
+    small.admit_all_users()
+    user = small.client(uid=USER)
+    write(user, {"d/first": "x"})
+    before = user.expect(200, "POST", "fs/unlink?path=d/first").revision
+    write(user, {"d/first": "x"})
+    fill(user, "mistake", count)
+    user.expect(200, "POST", "fs/unlink?path=d/first")
+    user.expect(200, "POST", f"revert?since={before}&yes=true")
+    assert not contents(small) and user.expect(200, "GET", "fs/stat?path=d")
+
+
 # --- Interruptions
 
 
@@ -245,6 +270,81 @@ def test_a_resumed_revert_spares_what_has_happened_since(sandbox, small, policy)
     small.tally("revert", "d", write(small.api, {"d/slip": "1"}), "--exact", "--yes", on_socket=True)
     assert "1 entries that have a conflict" in small.tally(*command, on_socket=True).out
     assert sorted(contents(small)) == [*(f"d/{n:03}" for n in range(2 * PAIRS - 1)), "d/theirs"]
+
+
+@pytest.mark.parametrize("scope", ["d", "--all-tenants"])
+def test_a_time_that_has_moved_past_an_unfinished_revert_is_ambiguous(sandbox, small, scope):
+    started = time.monotonic()
+    fill(small.api, "mistake", 2 * PAIRS)
+    since = f"{int(time.monotonic() - started) + 3}s-ago"
+    command = "revert", scope, "--since", since, "--yes"
+    interrupt_revert(sandbox, small, *command)
+    wait_for(lambda: not small.tally("history", "--since", since).out, "the time to pass the batches")
+    if scope == "d":
+        assert "continuing the revert" in small.tally(*command[:-1], "--dry-run", on_socket=True).out
+    start = write(small.api, {"d/new": "another mistake"})
+    refusal = small.tally(*command, status=1, on_socket=True).err
+    assert revision(small) == start
+    small.tally("revert", scope, *re.search(r"finish it with `(.*?)`", refusal)[1].split(), "--yes", on_socket=True)
+    assert contents(small) == {"d/new": "another mistake"}
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize("how", ["mkdir", "rename"])
+def test_no_entry_returns_into_a_more_open_directory_of_the_same_name(sandbox, small, how, is_interrupted):
+    def replace_directory():
+        small.api.expect(200, "POST", f"fs/mkdir?path=d/{'private' if how == 'mkdir' else 'other'}&perm=755")
+        if how == "rename":
+            small.api.expect(200, "POST", "fs/rename?from=d/other&to=d/private")
+
+    fill(small.api, "old", 2 * PAIRS)
+    small.api.expect(200, "POST", "fs/mkdir?path=d/private&perm=700")
+    before = fill(small.api, "secret", top="d/private/sub")
+    fill(small.api, None, top="d/private/sub")
+    small.api.expect(200, "POST", "fs/rmdir?path=d/private")
+    last = fill(small.api, None, 2 * PAIRS)
+    command = "revert", "d", "--since", before, "--until", last, "--yes"
+    if is_interrupted:
+        interrupt_revert(sandbox, small, *command)
+        replace_directory()
+        assert "chmod" in small.tally(*command, status=1, on_socket=True).err
+    else:
+        replace_directory()
+        small.tally(*command, "--skip-conflicts", on_socket=True)
+    assert "secret" not in contents(small).values()
+    small.api.expect(200, "POST", "fs/setattr?path=d/private&perm=700")
+    small.tally(*command, *([] if is_interrupted else ["--skip-conflicts"]), on_socket=True)
+    assert list(contents(small, "d/private/").values()) == ["secret"] * 40
+
+
+def test_a_batch_notices_a_more_open_directory(sandbox, small):
+    small.api.expect(200, "POST", "fs/mkdir?path=d")
+    small.api.expect(200, "POST", "fs/mkdir?path=d/private&perm=700")
+    before = fill(small.api, "secret", top="d/private")
+    fill(small.api, None, top="d/private")
+    small.api.expect(200, "POST", "fs/rmdir?path=d/private")
+    last = fill(small.api, "mistake", 2 * PAIRS)
+    revert = start_tally(sandbox, {}, *small.remote_options(), "revert", "d", "--since", before, "--yes")
+    await_batch(revert, small, last)
+    small.api.expect(200, "POST", "fs/mkdir?path=d/private&perm=755")
+    output = revert.communicate()[0]
+    assert "the same command continues" in output and revert.returncode == 1
+    assert "secret" not in contents(small).values()
+    run(*shlex.split(re.search(r"`(tally revert .*)` undoes them", output)[1]))
+    assert list(contents(small).values()) == ["mistake"] * 2 * PAIRS
+
+
+def test_a_resumed_revert_fails_if_it_can_do_nothing(sandbox, small):
+    small.api.expect(200, "POST", "fs/mkdir?path=d")
+    before = fill(small.api, "old", 2 * PAIRS)
+    command = "revert", "d", "--since", before, "--yes"
+    fill(small.api, None, 2 * PAIRS)
+    small.api.expect(200, "POST", "fs/rmdir?path=d")
+    interrupt_revert(sandbox, small, *command)
+    small.tally("delete", "-r", "--yes", "d")
+    assert "begins a new one" in small.tally(*command, status=1, on_socket=True).err
+    small.tally(*command, on_socket=True)
+    assert len(contents(small)) == 2 * PAIRS
 
 
 def test_saves_through_one_temporary_name_are_divided_and_resumed(sandbox, small):
@@ -345,6 +445,31 @@ def test_the_same_command_finishes_and_spares_other_writers(sandbox):
     assert any(resumed), "no revert was interrupted"
 
 
+def test_a_client_with_many_previews_holds_up_no_other(sandbox, node):
+    def send(client, target):
+        sandbox.enter_context(client).send("POST", target)
+        return client
+
+    node.tally("tenant", "create", "other", on_socket=True)
+    node.tally("load", input="".join(f'{{"key":"d/{n}","value":"x"}}\n' for n in range(30000)))
+    others = node.remote_client("other"), Client(node.url(), key=node.create_key("--role", "readwrite")), node.api
+    mistakes = [write(client, {f"k{n}": "x"}) for n, client in enumerate(others)]
+    kept = write(node.remote_client(), {"kept": "x"})
+    greedy = [send(node.remote_client(), "revert?path=d&since=0") for _ in range(100)]
+    greedy.append(send(node.remote_client(), f"revert?revisions={kept}&yes=true"))
+    for client, mistake in zip(others, mistakes):
+        client.expect(200, "POST", f"revert?revisions={mistake}&yes=true")
+    assert "kept" in contents(node, "kept"), "the others have waited for all previews"
+    greedy += (send(node.remote_client(), "revert?path=d&since=0") for _ in range(200))
+    wait_for(lambda: node.metric('tally_tenant_refusals_total{resource="reverts"}'), "a refusal")
+    others[0].expect(200, "POST", f"revert?revisions={mistakes[0]}")
+    for client in greedy:  # reset the connections, as our clients do
+        client.connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        client.close()
+    wait_for(lambda: not node.metric('tally_tenant_held{tenant="default",resource="reverts"}', 0), "an empty queue")
+    assert "kept" in contents(node, "kept"), "an abandoned revert has run"
+
+
 # --- Deleting large values, with the usual batches
 
 
@@ -361,17 +486,54 @@ def test_few_large_values_are_deleted_and_brought_back_in_batches(node):
     assert contents(node) == {f"d/{n:03}": f"{n:010}" * 50000 for n in range(80)}
 
 
-def test_the_undo_of_a_deletion_covers_a_batch_whose_response_is_lost(sandbox, node):
-    node.tally("load", input="".join(f'{{"key":"d/{n}","value":"x"}}\n' for n in range(30000)))
+def start_deletion(sandbox, node):
+    """Return the process after its first batch, which has the last names."""
+    node.tally("load", input="".join(f'{{"key":"d/{n:05}","value":"x"}}\n' for n in range(30000)))
+    options = node.remote_options()
     start = revision(node)
-    deletion = start_tally(sandbox, node.remote_env(), "--timeout", 2, "delete", "-r", "--yes", "d")
-    assert "D d/9999\n" in iter(deletion.stdout.readline, "")
+    deletion = start_tally(sandbox, {}, *options, "--timeout", 2, "delete", "-r", "--yes", "d")
+    assert "D d/29999\n" in iter(deletion.stdout.readline, "")
     await_batch(deletion, node, start)
+    return deletion
+
+
+@pytest.mark.parametrize("same_key", [False, True])
+def test_the_undo_of_a_deletion_covers_only_its_batches(sandbox, node, same_key):
+    """Another client's deletions make one batch small, and leave nothing of the next."""
+    other = node.remote_client() if same_key else node.api
+    deletion = start_deletion(sandbox, node)
+    deletion.send_signal(signal.SIGSTOP)
+    for first in range(2000, 3900, 100):
+        write(other, {f"d/{n:05}": None for n in range(first, first + 100)})
+    write(other, {"d/theirs": "new"})
+    deletion.send_signal(signal.SIGCONT)
+    run_undo(node, deletion.communicate()[0])
+    assert list(contents(node)) == [*(f"d/{n:05}" for n in range(30000) if not 2000 <= n < 3900), "d/theirs"]
+
+
+def test_the_undo_of_an_interrupted_deletion_reaches_the_same_cluster(sandbox, node):
+    deletion = start_deletion(sandbox, node)
+    deletion.terminate()
+    run(*shlex.split(re.search(r"undo it with: (.*)", deletion.communicate()[0])[1]))
+    assert len(contents(node)) == 30000
+
+
+def test_the_undo_of_a_deletion_covers_a_batch_whose_response_is_lost(sandbox, node):
+    deletion = start_deletion(sandbox, node)
     with node.paused():
-        command = re.search(r"tally (revert .*)", deletion.communicate()[0])[1]
+        command = re.search(r"tally revert .*", deletion.communicate()[0])[0]
     node.tally("set", "barrier", "x")
-    node.tally(*shlex.split(command), "--yes")
+    run(*shlex.split(command), "--yes")
     assert len(contents(node, "d/")) == 30000
+
+
+def test_a_deletion_prints_its_undo_although_the_estimate_was_too_high(node):
+    node.tally("load", input="".join(f'{{"key":"d/{n}","value":"x"}}\n' for n in range(20000)))
+    node.tally("history", "limits", "--bytes", "27M", "--yes", on_socket=True)
+    deleted = node.tally("delete", "-r", "--yes", "d")
+    assert "may lack the room" in deleted.err
+    run_undo(node, deleted.out)
+    assert len(contents(node)) == 20000
 
 
 @pytest.mark.parametrize("count, limit", [(80, "30M"), (8, "3M")])
@@ -379,4 +541,54 @@ def test_a_deletion_warns_if_the_history_cannot_retain_it(node, count, limit):
     load_large(node, count)
     node.tally("history", "limits", "--bytes", limit, "--yes", on_socket=True)
     assert "cannot be undone" in node.tally("delete", "-r", "--dry-run", "d").err
-    assert "this cannot be undone" in node.tally("delete", "-r", "--yes", "d").out
+    deleted = node.tally("delete", "-r", "--yes", "d")
+    assert "cannot be undone" in deleted.out + deleted.err
+
+
+ENTRIES = {"own": {"uid": USER, "gid": USER},
+           "own and closed": {"uid": USER, "gid": USER, "mode": "0000"},
+           "own in another group": {"uid": USER, "gid": 1},
+           "foreign": {"uid": 1, "gid": 1},
+           "foreign and private": {"uid": 1, "gid": 1, "mode": "0600"},
+           "foreign and linked": {"uid": 1, "gid": 1},
+           "foreign directory": {"type": "dir", "uid": 1, "gid": 1},
+           "set-user-ID": {"uid": 1, "gid": 1, "mode": "4755"}}
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("client", ["user", "key", "key with an owner", "tenant's key"])
+def test_the_preview_of_a_deletion_warns_exactly_if_its_undo_would_be_refused(node, client):
+    def call(route, *records):
+        return api.request("POST", route, "".join(json.dumps(record) + "\n" for record in records))
+
+    node.admit_all_users()
+    tenant = "other" if client == "tenant's key" else "default"
+    if client == "user":
+        api = node.client(uid=USER)
+    else:
+        if tenant != "default":
+            node.tally("tenant", "create", tenant, on_socket=True)
+        owner = ["--owner", f"{USER}:{USER}"] if client == "key with an owner" else []
+        api = Client(node.url(), key=node.create_key("-t", tenant, "--role", "readwrite", *owner), tenant=tenant)
+    refusals = 0
+    for n, (name, entry) in enumerate(ENTRIES.items()):
+        records = ({"type": "dir", "key": f"d{n}", "uid": USER, "gid": USER},
+                   {"key": f"d{n}/e", **({} if "type" in entry else {"value": "x"}), **entry})
+        node.tally("-t", tenant, "load", input="".join(json.dumps(r) + "\n" for r in records), on_socket=True)
+        if "linked" in name:
+            node.client(tenant=tenant).expect(200, "POST", f"fs/link?from=d{n}/e&to=d{n}/link")
+        route, removal = f"apply?prefix=d{n}/&step=remove", {"type": "removal", "key": f"d{n}/e"}
+        is_warned = "undo_warning" in call(route + "&dry_run=true", removal).json
+        is_refused = call(f"revert?revisions={call(route, removal).json['revision']}&yes=true").status != 200
+        assert is_warned == is_refused, name
+        refusals += is_refused
+    assert refusals
+
+
+@pytest.mark.parametrize("count", [1, 10001])
+def test_the_client_shows_that_warning(node, count):
+    records = [{"key": "d/a", "value": "x", "uid": 1, "gid": 1, "mode": "4755"}]
+    records += ({"key": f"d/b{n}", "value": "x"} for n in range(count))
+    node.tally("load", input="".join(json.dumps(record) + "\n" for record in records), on_socket=True)
+    preview = node.tally("delete", "-r", "--dry-run", "d", *node.remote_options())
+    assert preview.err.count("cannot bring back") == 1 and "d/a" in preview.err

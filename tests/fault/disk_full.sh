@@ -170,9 +170,26 @@ space_returns() {
 	serves_while_full
 }
 
+# Each batch would fit into what is free, but not all of them.
+a_deletion_warns_that_it_may_fill_the_disk() {
+	start_daemon "$work/a" -c "$work/yaml"
+	seq 12000 | awk '{ printf "{\"key\":\"many/%d\",\"value\":\"x\"}\n", $1 }' | tally load
+	expect_status 0 tally delete -r many --dry-run
+	[ ! -s "$work/err" ] || fail "a needless warning: $(cat "$work/err")"
+	fallocate -l $(($(free_mib) - 48))M "$disk/other"
+	wait_for warns_of_the_disk
+	stop_daemon
+	rm -r "$disk/other" "$disk"/data/*
+}
+
+warns_of_the_disk() {
+	tally delete -r many --dry-run 2>&1 >/dev/null | grep 'disks may lack the room'
+}
+
 # The steps depend on each other.
 fill_n=0
 begin_disk
+a_deletion_warns_that_it_may_fill_the_disk
 fills_up
 deletes_free_space
 restart_while_full

@@ -269,6 +269,21 @@ test_a_dry_run_reports_a_refusal() {
 	[ -z "$(find "$work/node/data/blobs" -size +40k)" ] || fail "a dry run has uploaded a chunk"
 }
 
+test_a_preview_changes_no_namespace() {
+	mkdir "$work/new"
+	echo new >"$work/new/file"
+	for space in keys blobs cache; do
+		tally set "/$space/dir/file" old
+		before=$(revision)
+		expect_status 0 tally apply "$work/new" "/$space/dir" --dry-run
+		expect_status 2 tally apply "$work/new" "/$space/dir"
+		expect_status 0 tally delete -r "/$space/dir" --dry-run
+		expect_match 'would apply: .* [12] removed'
+		expect_equal "$(revision)" "$before"
+		prints old tally get "/$space/dir/file"
+	done
+}
+
 test_recursive_delete() {
 	mkdir -p "$src/sub/empty"
 	echo two >"$src/sub/file"

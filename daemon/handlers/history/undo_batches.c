@@ -13,35 +13,73 @@
 
 /* --- resuming */
 
-/* A path alone selects its latest edit. Fail unless that is the unfinished
- * revert, since the client could mean either. */
+static bool is_path_alone(const struct undo *u)
+{
+	return u->selects_edits && !u->revisions;
+}
+
+/* Fail with TALLY_ECOMPARE unless the unfinished revert is the latest edit in
+ * the scope of the request. In all tenants, there is no such thing. */
 static int check_latest(struct run *r, uint32_t tenant)
 {
 	const struct edit_scope scope = {
 	    .tenant = tenant, .path = r->cmd->key, .space = undo_space(r->cmd)};
 	struct history_change c = {0};
 	struct edit_reader found;
-	int err = edit_find_latest(r->txn, &scope, &found);
+	int err;
 
+	if (!tenant)
+		return TALLY_ECOMPARE;
+	err = edit_find_latest(r->txn, &scope, &found);
 	if (!err)
 		err = history_change_seek(r->txn, tenant,
 		    (struct history_id){found.edit.last, 0}, &c);
 	edit_reader_fini(&found);
-	if (err || c.first_batch == r->totals.n[UNDO_F_FIRST_BATCH])
+	if (err)
 		return err;
-	return tally_fail(r->msg, TALLY_ECOMPARE,
+	return c.command == CMD_REVERT &&
+		       c.first_batch == r->totals.n[UNDO_F_FIRST_BATCH]
+		   ? 0
+		   : TALLY_ECOMPARE;
+}
+
+/* Fail if the client could mean either the unfinished revert or later changes.
+ * A path alone selects its latest edit, and a relative time moves. */
+static int check_unambiguous(
+    struct run *r, uint32_t tenant, const struct cmd_undo *saved)
+{
+	const uint64_t first_batch = r->totals.n[UNDO_F_FIRST_BATCH];
+	const bool has_moved = r->cmd->undo.first > saved->last;
+	int err;
+
+	if (r->cmd->idem.len &&
+	    tally_bytes_eq(r->cmd->idem, saved->batch.request))
+		return 0;
+	if (!has_moved && !is_path_alone(r->undo))
+		return 0;
+	err = check_latest(r, tenant);
+	if (err != TALLY_ECOMPARE)
+		return err;
+	if (has_moved)
+		return tally_fail(r->msg, err,
+		    "your revert with these arguments that began at revision %" PRIu64
+		    " is unfinished, but that time now selects only later changes; "
+		    "finish it with `--since %" PRIu64 " --until %" PRIu64
+		    "`, or undo the later changes with --since %" PRIu64,
+		    first_batch, saved->first - 1, saved->last,
+		    r->cmd->undo.first - 1);
+	return tally_fail(r->msg, err,
 	    "your revert of this path that began at revision %" PRIu64
 	    " is unfinished, and other edits have followed; "
 	    "name the edit to undo, which `tally history PATH` lists",
-	    r->totals.n[UNDO_F_FIRST_BATCH]);
+	    first_batch);
 }
 
 int undo_resume(struct run *r, uint32_t tenant)
 {
 	struct cmd_undo *u = &r->cmd->undo;
-	const bool is_latest = r->undo->selects_edits && !r->undo->revisions;
 	struct cmd saved;
-	int err = undo_unfinished_get(r->txn, r->cmd, is_latest,
+	int err = undo_unfinished_get(r->txn, r->cmd, is_path_alone(r->undo),
 	    cluster_clock_ns(), &r->unfinished, &saved);
 
 	if (err)
@@ -50,10 +88,8 @@ int undo_resume(struct run *r, uint32_t tenant)
 	    u->omits_blobs != saved.undo.omits_blobs)
 		return 0;
 	err = undo_summary_decode(saved.undo.batch.totals, &r->totals);
-	if (!err && is_latest &&
-	    !(r->cmd->idem.len &&
-		tally_bytes_eq(r->cmd->idem, saved.undo.batch.request)))
-		err = check_latest(r, tenant);
+	if (!err)
+		err = check_unambiguous(r, tenant, &saved.undo);
 	if (err)
 		return err;
 	u->first = saved.undo.first;
@@ -77,6 +113,7 @@ static int send_batch(struct run *r, struct cmd cmd, const struct undo_batch *b)
 
 	undo_summary_encode(&r->totals, &totals);
 	cmd.undo.batch.totals = tally_buf_bytes(&totals);
+	cmd.undo.batch.first = r->totals.n[UNDO_F_FIRST_BATCH];
 	cmd.undo.planned_writes = b->writes;
 	cmd.chunk_epoch = b->has_blobs ? r->cmd->chunk_epoch : 0;
 	/* Only the whole revert has a result that a retry may be given. */
@@ -134,6 +171,10 @@ int undo_run_batches(struct run *r)
 	const size_t count = v->batches.len / sizeof(*all);
 	struct undo *u = r->undo;
 	struct cmd cmd = *r->cmd;
+	/* The totals of earlier requests must not pass for a success. */
+	const bool is_overtaken = cmd.undo.batch.base &&
+				  !undo_changes(&v->summary) &&
+				  v->summary.n[UNDO_F_CONFLICTS];
 	int err = 0;
 
 	if (!cmd.undo.batch.base)
@@ -160,5 +201,9 @@ int undo_run_batches(struct run *r)
 	u->revision = r->totals.n[UNDO_F_LAST_BATCH];
 	if (err && (u->revision || (err == TALLY_EUNKNOWN && count > 1)))
 		return explain_stop(r, err);
+	if (!err && is_overtaken && cmd.undo.policy != UNDO_SKIP)
+		return tally_fail(r->msg, TALLY_ECOMPARE,
+		    "the unfinished revert has ended without further changes, because all that remained has a conflict by now; "
+		    "the same command now begins a new one, so preview it first");
 	return err;
 }

@@ -158,7 +158,7 @@ static int add_edit(struct run *r, struct edit_reader *found, int err,
 
 /* Select a range: if it is that of an edit, then only that edit. Either end may
  * lie within a save, of which a part must not be undone. In all tenants, the
- * only edits are the batches of reverts. */
+ * only edits are those that have batches. */
 static int resolve_range(
     struct run *r, uint32_t tenant, uint64_t first, uint64_t last)
 {
@@ -240,11 +240,7 @@ static int resolve_revert(struct run *r)
 	    .cmd = r->cmd,
 	    .msg = r->msg,
 	    .may_restore = u->may_restore};
-	if (!err && !r->is_retry)
-		err = undo_resume(r, tenant.id);
-	if (err || r->cmd->undo.batch.base)
-		return err;
-	if (u->since)
+	if (!err && u->since)
 		err = resolve_bound(r, u->since, &r->cmd->undo.first);
 	if (!err)
 		err = point_include_listed(r->txn,
@@ -252,8 +248,12 @@ static int resolve_revert(struct run *r)
 			undo_space(r->cmd), r->cmd->undo.author},
 		    u->since, &r->cmd->undo.first);
 	r->cmd->undo.first += u->since != NULL;
+	if (!err && !r->is_retry)
+		err = undo_resume(r, tenant.id);
+	if (err || r->cmd->undo.batch.base)
+		return err;
 	r->cmd->undo.last = UINT64_MAX;
-	if (!err && u->until)
+	if (u->until)
 		err = resolve_bound(r, u->until, &r->cmd->undo.last);
 	/* Its confirmation must not select what is written afterwards. */
 	if (u->is_dry_run && !u->until && !u->revisions && !u->selects_edits)
@@ -945,9 +945,11 @@ static void report(struct run *r, struct tally_buf *out)
 
 /* --- the preview of an apply */
 
-static int plan_tree(
-    struct undo *u, struct undo_preview *v, struct store_txn *t)
+/* Set *warning if the client could not revert all removals. */
+static int plan_tree(struct undo *u, struct undo_preview *v,
+    struct store_txn *t, struct tally_errmsg *warning)
 {
+	const struct undo_item *irreversible = NULL;
 	enum undo_problem problem;
 	struct tally_buf targets = tally_buf(EFFECT_COMMAND_MAX);
 	struct undo_plan plan;
@@ -958,10 +960,22 @@ static int plan_tree(
 	v->summary.n[UNDO_F_PROBLEM] = problem;
 	if (!err && !problem) {
 		err = undo_preview_make(v, u->host, t, &plan);
+		if (!err)
+			err = undo_find_irreversible(&plan, &irreversible);
+		if (irreversible)
+			undo_explain_irreversible(irreversible, warning);
 		undo_plan_fini(&plan);
 	}
 	tally_buf_fini(&targets);
 	return err;
+}
+
+static bool is_retained(const struct undo_preview *v)
+{
+	/* The plan has compared only its own batch with the free space. */
+	if (v->pending_bytes && v->history_bytes > v->disk_bytes)
+		return false;
+	return v->summary.n[UNDO_F_IS_RECORDED] || !undo_changes(&v->summary);
 }
 
 static int run_tree(struct undo *u)
@@ -969,7 +983,7 @@ static int run_tree(struct undo *u)
 	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
 	struct apply *apply = u->host->parts.apply;
 	const uint64_t index = apply_executed(apply);
-	struct tally_errmsg refusal = {""};
+	struct tally_errmsg refusal = {""}, warning = {""};
 	struct store_txn *t = NULL;
 	struct undo_preview v;
 	struct json_writer w;
@@ -983,17 +997,18 @@ static int run_tree(struct undo *u)
 	undo_preview_init(&v, &u->cmd, true);
 	v.pending_bytes = u->pending_bytes;
 	if (!err && !(err = store_begin_read(u->host->opts.store, &t)))
-		err = plan_tree(u, &v, t);
+		err = plan_tree(u, &v, t, &warning);
 	store_abort(t);
 	if (!err) {
 		json_begin(&w, u->out);
 		undo_put_result(&u->cmd, &v.summary, 0, NULL, &w);
 		json_u64(&w, "history_bytes", v.history_bytes);
-		json_bool(&w, "retained",
-		    v.summary.n[UNDO_F_IS_RECORDED] ||
-			!undo_changes(&v.summary));
+		json_bool(&w, "retained", is_retained(&v));
 		if (!v.summary.n[UNDO_F_PROBLEM])
 			undo_put_pause(undo_changes(&v.summary), v.writes, &w);
+		if (*warning.text)
+			json_bytes(
+			    &w, "undo_warning", tally_bytes_str(warning.text));
 		if (v.summary.n[UNDO_F_PROBLEM] &&
 		    undo_explain_tree(&v.summary, &refusal))
 			json_bytes(

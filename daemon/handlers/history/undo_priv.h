@@ -50,7 +50,8 @@ int undo_store_chunks(struct run *r) TALLY_MUST_CHECK;
 /* --- undo_batches.c */
 
 /* If the request repeats an unfinished revert, give r->cmd the selection and
- * the base of that, and set r->totals. Fails if it may mean something else. */
+ * the base of that, and set r->totals. Fails if it may mean something else.
+ * r->cmd->undo.first must be what the request selects now. */
 int undo_resume(struct run *r, uint32_t tenant) TALLY_MUST_CHECK;
 /* Apply the batches of the preview, and replace its summary with their totals.
  * r->undo->revision is that of the last one, even after a failure. */

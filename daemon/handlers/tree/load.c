@@ -505,6 +505,7 @@ int handle_apply(struct request *r, const struct apply_args *a)
 	    .key = arena_copy(&r->arena, tally_path_trim(a->prefix)),
 	    .uid = r->client.uid,
 	    .gid = r->client.gid,
+	    .undo.batch.first = a->first_batch,
 	    .undo.tree = {.id = a->has_stage ? tree_id(r, a->stage) : 0,
 		.parts = a->parts,
 		.only_removes = true,
@@ -517,6 +518,8 @@ int handle_apply(struct request *r, const struct apply_args *a)
 		return TALLY_EINVAL;
 	if (a->has_history_bytes && !a->dry_run)
 		return request_reject(r, "history_bytes", "dry_run");
+	if (a->has_first_batch && (!is_unconditional || a->dry_run))
+		return request_reject(r, "first_batch", "step=remove");
 	if (a->dry_run &&
 	    (l->cmd.type != CMD_TREE_COMMIT || a->has_stage || a->parts))
 		return request_fail(r, TALLY_EINVAL,

@@ -21,8 +21,10 @@ int cli_restore_upload(struct cli *c, struct cli_repo *repo,
 void cli_restore_print_source(const cJSON *json);
 void cli_restore_print_keys(const cJSON *json);
 int cli_restore_conclude(const struct cli *c, const cJSON *json);
-/* Print the command that undoes a change, with the options without which it
- * would reach another cluster or tenant. */
+/* Return the command that undoes a change, with the options without which it
+ * would reach another cluster or tenant. The caller frees it. */
+char *cli_undo_command(const struct cli *c, const char *command);
+/* Print that on a line of its own. */
 void cli_print_undo(const struct cli *c, const char *command);
 /* Print a label, and a command that a preview offers, likewise. */
 void cli_print_command(

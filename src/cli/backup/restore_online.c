@@ -123,53 +123,63 @@ int cli_restore_conclude(const struct cli *c, const cJSON *json)
 	return cli_fail(c, c->cmd->name, TALLY_ECORRUPT, msg.text);
 }
 
-static void print_option(const struct cli *c, char letter, enum cli_opt_id id)
+static void put_option(
+    const struct cli *c, char letter, enum cli_opt_id id, struct tally_buf *out)
 {
-	const char *value = c->given[id];
-	bool is_plain = true;
-
-	if (!value)
+	if (!c->given[id])
 		return;
-	for (const char *p = value; *p; p++)
-		is_plain &= isalnum((unsigned char)*p) || strchr("/.,:_-", *p);
-	(void)printf(" -%c %s", letter, is_plain ? "" : "'");
-	for (; *value; value++)
-		(void)printf(*value == '\'' ? "'\\'%c" : "%c", *value);
-	(void)fputs(is_plain ? "" : "'", stdout);
+	tally_buf_printf(out, " -%c ", letter);
+	tally_shell_word(out, tally_bytes_str(c->given[id]));
 }
 
-static void print_connection(const struct cli *c)
+/* Append the options that choose the cluster, and -t if names_tenant. */
+static void put_connection(
+    const struct cli *c, bool names_tenant, struct tally_buf *out)
 {
-	print_option(c, 's', CLI_SOCKET);
-	print_option(c, 'u', CLI_URL);
-	print_option(c, 'k', CLI_KEY);
+	if (names_tenant)
+		put_option(c, 't', CLI_TENANT, out);
+	put_option(c, 's', CLI_SOCKET, out);
+	put_option(c, 'u', CLI_URL, out);
+	put_option(c, 'k', CLI_KEY, out);
+}
+
+char *cli_undo_command(const struct cli *c, const char *command)
+{
+	const char *nested_end = strstr(command, ")\"");
+	const size_t len = nested_end ? (size_t)(nested_end - command) : 0;
+	struct tally_buf text = tally_buf(SIZE_MAX);
+	char *complete;
+
+	tally_buf_put(&text, command, len);
+	if (nested_end)
+		put_connection(c, false, &text);
+	tally_buf_str(&text, command + len);
+	put_connection(
+	    c, c->settings.default_tenant && !strstr(command, " -t "), &text);
+	complete = tally_memdup(text.p, text.len);
+	tally_buf_fini(&text);
+	return complete;
 }
 
 void cli_print_undo(const struct cli *c, const char *command)
 {
-	const char *nested_end = strstr(command, ")\"");
-	const int len = nested_end ? (int)(nested_end - command) : 0;
+	char *complete = cli_undo_command(c, command);
 
-	(void)printf("to undo this: %.*s", len, command);
-	if (nested_end)
-		print_connection(c);
-	(void)fputs(command + len, stdout);
-	if (c->settings.default_tenant && !strstr(command, " -t "))
-		print_option(c, 't', CLI_TENANT);
-	print_connection(c);
-	(void)putchar('\n');
+	(void)printf("to undo this: %s\n", complete);
+	free(complete);
 }
 
 void cli_print_command(
     const struct cli *c, const char *label, struct tally_bytes command)
 {
-	(void)printf(
-	    "%s: %.*s", label, (int)command.len, (const char *)command.p);
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	tally_buf_put(&text, command.p, command.len);
 	/* The command names any other tenant. */
-	if (c->tenant && strcmp(c->tenant, "default") == 0)
-		print_option(c, 't', CLI_TENANT);
-	print_connection(c);
-	(void)putchar('\n');
+	put_connection(
+	    c, c->tenant && strcmp(c->tenant, "default") == 0, &text);
+	(void)printf("%s: %.*s\n", label, (int)text.len, (const char *)text.p);
+	tally_buf_fini(&text);
 }
 
 /* Print the revision that an argument of a revert selects, and its instant. */
@@ -464,6 +474,29 @@ static void explain_signals(void)
 			(void)sigaction(signals[i], &action, NULL);
 }
 
+/* Report the failure of a revert. After some batches, the message has the
+ * command that undoes them, which must reach the same cluster. */
+static int fail_revert(struct cli *c, int err, const char *message)
+{
+	const char *end = strstr(message, "` undoes them");
+	const char *start =
+	    end ? memrchr(message, '`', (size_t)(end - message)) : NULL;
+	char *command, *complete, *text;
+	int status;
+
+	if (!start++)
+		return cli_fail(c, c->subject, err, message);
+	command = tally_memdup(start, (size_t)(end - start));
+	complete = cli_undo_command(c, command);
+	text = tally_format(
+	    "%.*s%s%s", (int)(start - message), message, complete, end);
+	status = cli_fail(c, c->subject, err, text);
+	free(text);
+	free(complete);
+	free(command);
+	return status;
+}
+
 /* Like cli_send, but if the daemon refuses to choose the latest edit, list the
  * choices. The commands in its own message lack this connection's options. */
 static int send_selection(struct cli *c)
@@ -483,13 +516,12 @@ static int send_selection(struct cli *c)
 	if (err == TALLY_ECOMPARE) {
 		call_put_text(&c->call, "dry_run", "true");
 		if (cli_request(c, NULL))
-			return cli_fail(c, c->subject, err, refusal.text);
+			return fail_revert(c, err, refusal.text);
 		c->response.error = refusal;
 	}
 	recent = cJSON_GetObjectItem(cli_json(c), "recent");
 	if (!recent || c->given[CLI_JSON])
-		return err ? cli_fail(c, c->subject, err, refusal.text)
-			   : CLI_DONE;
+		return err ? fail_revert(c, err, refusal.text) : CLI_DONE;
 	(void)cli_print_recent_edits(c, recent);
 	(void)fflush(stdout);
 	return cli_fail(c, c->subject, TALLY_ECOMPARE,

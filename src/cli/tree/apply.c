@@ -345,7 +345,8 @@ static void print_result(const struct run *r, const cJSON *result)
 		cli_print_undo(r->apply.cli, undo_of(r, result));
 	else
 		(void)puts(
-		    "this cannot be undone, because the history has not retained all of it");
+		    "this cannot be undone, because the history has not retained all of it; "
+		    "`tally revert PATH` shows what it can bring back");
 }
 
 /* --- The command */
@@ -396,7 +397,7 @@ static int prepare(struct run *r)
 /* A refusal that can be foreseen deletes nothing. */
 static int delete_in_batches(struct run *r, bool commits)
 {
-	int status = apply_preview_batches(&r->apply, &r->batches);
+	int status = apply_preview_batches(&r->apply);
 
 	if (status || !commits)
 		return status;

@@ -82,14 +82,14 @@ int apply_check_signals(const struct apply *a);
 struct apply_batches {
 	uint64_t removed;     /* entries */
 	uint64_t first, last; /* revisions; 0 if nothing has changed */
-	char *undo;   /* the command that reverts them, or NULL; to be freed */
-	bool is_lost; /* one command will not be able to revert them */
+	char *undo; /* the command that reverts them, or NULL; to be freed */
 };
 
 /* Return true if there is too much to remove in one command. */
 bool apply_needs_batches(const struct apply *a);
-/* Fail if any batch would now be refused. Set out->is_lost, with a warning. */
-int apply_preview_batches(struct apply *a, struct apply_batches *out);
+/* Fail if any batch would now be refused. Warn if one command may not be able
+ * to revert them. */
+int apply_preview_batches(struct apply *a);
 /* Remove the entries, and add what was done to *out, which starts as zeros.
  * After a signal, finish the current batch, and fail with the undo command. */
 int apply_delete_batches(struct apply *a, struct apply_batches *out);

@@ -52,12 +52,13 @@ static size_t batch_start(const struct apply *a, size_t end)
 	return start;
 }
 
-/* Send the removal of the nodes [start, end), or its preview if there are
- * history_bytes for that. Returns a TALLY_E* code. */
+/* Send the removal of the nodes [start, end), which follows the batches that
+ * are done. If that is NULL, send a preview with history_bytes. Returns a
+ * TALLY_E* code. */
 static int send_batch(const struct apply *a, size_t start, size_t end,
-    const uint64_t *history_bytes)
+    const struct apply_batches *done, uint64_t history_bytes)
 {
-	const bool is_preview = history_bytes;
+	const bool is_preview = !done;
 	struct cli *c = a->cli;
 	struct tally_buf body = tally_buf(SIZE_MAX);
 	int err;
@@ -76,7 +77,9 @@ static int send_batch(const struct apply *a, size_t start, size_t end,
 	call_put_text(&c->call, "step", "remove");
 	if (is_preview) {
 		call_put_text(&c->call, "dry_run", "true");
-		call_put_number(&c->call, "history_bytes", *history_bytes);
+		call_put_number(&c->call, "history_bytes", history_bytes);
+	} else if (done->first) {
+		call_put_number(&c->call, "first_batch", done->first);
 	}
 	err = cli_request(
 	    c, &(struct tally_request){.body = tally_buf_bytes(&body),
@@ -88,12 +91,13 @@ static int send_batch(const struct apply *a, size_t start, size_t end,
 	return err;
 }
 
-int apply_preview_batches(struct apply *a, struct apply_batches *out)
+int apply_preview_batches(struct apply *a)
 {
 	struct bulk_progress progress = {.unit = "entries checked"};
 	struct cli *c = a->cli;
 	const char *refusal = "";
 	uint64_t history_bytes = 0;
+	bool is_retained = true, has_warned = false;
 	int err = 0;
 
 	for (size_t end = a->count, start; end && !err && !*refusal;
@@ -102,10 +106,15 @@ int apply_preview_batches(struct apply *a, struct apply_batches *out)
 		for (size_t i = start; i < end; i++)
 			history_bytes +=
 			    REVERT_BYTES + 4 * strlen(a->nodes[i].key);
-		err = send_batch(a, start, end, &history_bytes);
+		err = send_batch(a, start, end, NULL, history_bytes);
 		refusal = err ? "" : cli_field(cli_json(c), "refusal");
 		history_bytes = json_get_u64(cli_json(c), "history_bytes");
-		out->is_lost |= !cli_flag(cli_json(c), "retained");
+		is_retained &= cli_flag(cli_json(c), "retained");
+		if (!has_warned && *cli_field(cli_json(c), "undo_warning")) {
+			bulk_progress_clear(&progress);
+			cli_print_warning(cli_json(c), "undo_warning");
+			has_warned = true;
+		}
 		progress.entries = a->count - start;
 		bulk_progress_show(c, &progress);
 	}
@@ -114,15 +123,13 @@ int apply_preview_batches(struct apply *a, struct apply_batches *out)
 		return cli_fail(c, c->cmd->name, err, c->response.error.text);
 	if (*refusal)
 		return cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal);
-	if (out->is_lost) {
+	if (!is_retained)
 		apply_warn_unretained(a);
-	} else if (a->count > UNDO_CHANGES_MAX) {
-		out->is_lost = true;
+	else if (a->count > UNDO_CHANGES_MAX)
 		(void)fprintf(stderr,
 		    "tally: warning: this cannot be undone by one command, which reverts at most %d changes; "
 		    "revert its subdirectories one by one, or delete them one by one\n",
 		    UNDO_CHANGES_MAX);
-	}
 	return CLI_DONE;
 }
 
@@ -151,7 +158,7 @@ static void record_batch(const struct apply *a, struct apply_batches *out)
 		return; /* an earlier batch cannot be reverted */
 	free(out->undo);
 	out->undo = NULL;
-	if (out->is_lost || strncmp(undo, verb, strlen(verb)) != 0)
+	if (strncmp(undo, verb, strlen(verb)) != 0)
 		return;
 	/* The range includes the writes of other clients, so name the path. The
 	 * options that follow the revision in the response remain. */
@@ -170,20 +177,27 @@ static char *advise_undo(const struct apply *a, const struct apply_batches *b,
     uint64_t before, int err)
 {
 	const struct cli *c = a->cli;
+	const bool is_known = err != TALLY_EUNKNOWN;
 	struct tally_buf text = tally_buf(SIZE_MAX);
-	char *advice;
+	char *command, *advice;
 
-	if (err != TALLY_EUNKNOWN || b->is_lost)
-		return b->undo ? tally_format(", or undo it with: %s", b->undo)
-			       : tally_strdup("");
-	tally_buf_printf(&text,
-	    ", or preview the undo of all changes there with: tally revert --since %" PRIu64
-	    " ",
-	    b->first ? b->first - 1 : before);
-	put_prefix(a, &text);
-	if (c->tenant)
-		tally_buf_printf(&text, " -t %s", c->tenant);
-	advice = tally_memdup(text.p, text.len);
+	if (is_known && !b->undo)
+		return tally_strdup("");
+	if (is_known) {
+		tally_buf_str(&text, b->undo);
+	} else {
+		tally_buf_printf(&text, "tally revert --since %" PRIu64 " ",
+		    b->first ? b->first - 1 : before);
+		put_prefix(a, &text);
+		if (c->tenant)
+			tally_buf_printf(&text, " -t %s", c->tenant);
+	}
+	tally_buf_u8(&text, '\0');
+	command = cli_undo_command(c, (const char *)text.p);
+	advice = tally_format(", or %s with: %s",
+	    is_known ? "undo it" : "preview the undo of all changes there",
+	    command);
+	free(command);
 	tally_buf_fini(&text);
 	return advice;
 }
@@ -203,7 +217,7 @@ int apply_delete_batches(struct apply *a, struct apply_batches *out)
 		if (apply_is_interrupted())
 			err = tally_fail(
 			    &c->response.error, TALLY_EINTR, "interrupted");
-		else if (!(err = send_batch(a, start, end, NULL)))
+		else if (!(err = send_batch(a, start, end, out, 0)))
 			record_batch(a, out);
 		progress.entries = out->removed;
 		bulk_progress_show(c, &progress);

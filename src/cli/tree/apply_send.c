@@ -247,8 +247,8 @@ void apply_warn_unretained(const struct apply *a)
 {
 	if (!a->lacks_history)
 		(void)fputs(
-		    "tally: warning: this cannot be undone, because the history or the disks lack the room to retain it; "
-		    "first take a backup, or raise the limit with `tally history limits --bytes SIZE`\n",
+		    "tally: warning: the history or the disks may lack the room to retain all of this, and it then cannot be undone; "
+		    "first take a backup, free disk space, or raise the limit with `tally history limits --bytes SIZE`\n",
 		    stderr);
 }
 
@@ -264,6 +264,7 @@ static int send_preview(struct sender *s)
 	if (err)
 		return fail(s, err);
 	cli_print_warning(cli_json(c), "pause_warning");
+	cli_print_warning(cli_json(c), "undo_warning");
 	if (!*refusal && !cli_flag(cli_json(c), "retained"))
 		apply_warn_unretained(s->apply);
 	return *refusal ? cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal)
@@ -275,6 +276,9 @@ int apply_preview(struct apply *a)
 	struct sender s = {.apply = a, .is_preview = true};
 	int status = CLI_DONE;
 
+	/* send_node would store its entries. */
+	if (a->space == TALLY_SPACE_CACHE)
+		return CLI_DONE;
 	tally_buf_init(&s.batch, SIZE_MAX);
 	for (size_t i = 0;
 	     !status && i < a->count && s.batch.len <= PREVIEW_BYTES_MAX; i++)

@@ -28,9 +28,6 @@ enum {
 	 * the clock after LENGTH_S, wherever the reader has begun. */
 	LENGTH_S = 120,
 	SLOT_S = 180,
-	/* Nearly the limits of a batch in cli/tree/apply_batches.c. */
-	BATCH_CHANGES = 900,
-	BATCH_BYTES = 6 << 20,
 	STEP_CHANGES = 16, /* that are examined in one revision */
 	LOAD_CHANGES = 1024,
 	REWIND_SPAN = 64, /* revisions, at first */
@@ -529,57 +526,7 @@ struct burst {
 	uint64_t overwrote; /* the last revision that replaced an older file */
 	struct before_deletes kept;
 	bool has_written; /* has done more than delete */
-	bool awaits_batch;
 };
-
-/* Check whether c is part of a full batch, which another may follow. */
-static int is_batch(
-    struct edit_reader *r, const struct history_change *c, bool *out)
-{
-	struct history_id id = {c->id.revision, BATCH_CHANGES};
-	struct history_change other;
-	uint64_t bytes = 0;
-	int err;
-
-	*out = c->first_batch;
-	if (c->command != CMD_TREE_COMMIT || c->kind != HISTORY_DELETE)
-		return 0;
-	err = history_change_get(r->txn, r->scope.tenant, id, &other);
-	if (err != TALLY_ENOTFOUND) {
-		*out = !err && other.kind != HISTORY_PUT;
-		return err;
-	}
-	for (id.number = 0;; id.number++) {
-		err = history_change_get(r->txn, r->scope.tenant, id, &other);
-		if (err)
-			break;
-		if (other.kind == HISTORY_DELETE)
-			bytes += other.size;
-	}
-	*out = c->space == TALLY_SPACE_KEYS && bytes >= BATCH_BYTES;
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-/* Return true if c is a recursive delete in the top directory of a batch. */
-static bool is_like_batch(
-    const struct history_change *batch, const struct history_change *c)
-{
-	struct tally_bytes a = batch->path, b = c->path;
-
-	return c->kind == HISTORY_DELETE && c->command == batch->command &&
-	       c->space == batch->space &&
-	       tally_bytes_eq(
-		   tally_bytes_cut(&a, '/'), tally_bytes_cut(&b, '/'));
-}
-
-/* The batches go from the last name to the first, through the entries that were
- * listed at the start. Any other belongs to a later command. */
-static bool is_next_batch(const struct history_edit *e,
-    const struct history_change *batch, const struct history_change *c)
-{
-	return tally_bytes_cmp(c->path, batch->path) < 0 &&
-	       c->before.create_revision < e->first;
-}
 
 /* Return true if earlier made the version before c by changing a link count. */
 static bool has_only_relinked(
@@ -657,20 +604,15 @@ static bool is_unrelated(const struct history_edit *e, const struct burst *b,
 	/* The author may do other work between the batches. */
 	if (b->previous.first_batch)
 		return c->first_batch != b->previous.first_batch;
-	if (b->awaits_batch)
-		return !is_like_batch(&b->previous, c);
 	/* It completes a save that began before this edit. */
 	return is_piece(c) && s->replaced < e->first;
 }
 
-static bool begins_new_edit(const struct history_edit *e, const struct burst *b,
-    const struct history_change *c)
+static bool begins_new_edit(
+    const struct burst *b, const struct history_change *c)
 {
 	if (b->previous.first_batch)
 		return false;
-	/* Only its next batch continues a recursive delete. */
-	if (b->awaits_batch)
-		return !is_next_batch(e, &b->previous, c);
 	if (stands_alone(c))
 		return true;
 	/* Otherwise a writer that never pauses would be one endless edit. */
@@ -687,16 +629,14 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 	const size_t len = e->revisions.len;
 	struct history_change c;
 	struct save save;
-	bool is_full, only_deletes;
+	bool only_deletes;
 	int err = history_change_get(r->txn, r->scope.tenant, s.id, &c);
 
-	if (!err)
-		err = is_batch(r, &c, &is_full);
 	if (err)
 		return err;
 	if (len && is_unrelated(e, b, &s, &c))
 		return 0;
-	if (len && begins_new_edit(e, b, &c))
+	if (len && begins_new_edit(b, &c))
 		return TALLY_ENOTFOUND;
 	err = add_save(r, &c, &save);
 	if (err)
@@ -705,7 +645,7 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 		save.replaced = MAX(save.replaced, s.replaced);
 	only_deletes = (c.command == CMD_DELETE || c.command == CMD_RMDIR) &&
 		       e->revisions.len == len + sizeof(uint64_t);
-	if (len && !b->awaits_batch)
+	if (len && !b->previous.first_batch)
 		err = only_deletes ? check_delete(r, b, &save)
 				   : check_same_edit(r, b, &save);
 	if (err) {
@@ -722,10 +662,10 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 		b->overwrote = c.id.revision;
 	b->previous = c;
 	b->time_ns = c.time_ns;
-	b->awaits_batch = is_full;
 	e->is_piecewise |= save.is_piecewise;
 	err = claim(r, e, len / sizeof(uint64_t), index);
-	return !err && stands_alone(&c) && !is_full ? TALLY_ENOTFOUND : err;
+	return !err && stands_alone(&c) && !c.first_batch ? TALLY_ENOTFOUND
+							  : err;
 }
 
 /* Build the edit that starts with a step. */
@@ -743,7 +683,7 @@ static int gather(struct edit_reader *r, size_t index, struct step start)
 		if (err)
 			break;
 		is_prompt = is_within(b.time_ns, s->time_ns,
-		    b.awaits_batch ? BATCH_MS : PAUSE_MS);
+		    b.previous.first_batch ? BATCH_MS : PAUSE_MS);
 		if (s->owner == e->start)
 			b.time_ns = s->time_ns;
 		else if (!is_prompt && s->id.revision > e->last)
@@ -832,9 +772,7 @@ static bool is_fresh_start(const struct edit_reader *r,
     const struct step *before, const struct step *s,
     const struct history_change *c)
 {
-	const int64_t longest_pause_ms =
-	    c->command == CMD_TREE_COMMIT || c->first_batch ? BATCH_MS
-							    : WRITE_MS;
+	const int64_t longest_pause_ms = c->first_batch ? BATCH_MS : WRITE_MS;
 
 	if (is_piece(c))
 		return false;
@@ -988,17 +926,29 @@ int edit_find_range(struct store_txn *t, uint32_t tenant, uint64_t first,
 	return err ? err : TALLY_ENOTFOUND;
 }
 
+/* The client of a deletion can name any revision as its first batch. */
+static bool is_batch_after(
+    const struct history_change *head, const struct history_change *c)
+{
+	if (c->command == CMD_REVERT)
+		return true;
+	return head->command == c->command &&
+	       is_same_author(&head->author, &c->author);
+}
+
 static int add_batches(struct store_txn *t, uint32_t tenant, uint64_t first,
     uint64_t last, struct history_edit *e)
 {
-	struct history_change c;
+	struct history_change head = {0}, c;
 	int err;
 
 	for (err = history_change_seek(t, tenant, first_of(first), &c);
 	     !err && c.id.revision <= last;
 	     err = history_change_seek(
 		 t, tenant, first_of(c.id.revision + 1), &c)) {
-		if (c.first_batch != first)
+		if (c.id.revision == first)
+			head = c;
+		if (c.first_batch != first || !is_batch_after(&head, &c))
 			continue;
 		tally_buf_put(&e->revisions, &c.id.revision, sizeof(uint64_t));
 		e->last = MAX(e->last, c.id.revision);

@@ -91,8 +91,9 @@ int edit_find_range(struct store_txn *t, uint32_t tenant, uint64_t first,
 int edit_find_save(struct store_txn *t, uint32_t tenant, uint64_t revision,
     struct edit_reader *out) TALLY_MUST_CHECK;
 
-/* Like edit_find_range, for the batches of one revert, however far apart. With
- * the tenant 0 it searches all, and then yields the revisions in no order. */
+/* Like edit_find_range, for the batches of one revert or deletion, however far
+ * apart. With the tenant 0 it searches all, and then yields the revisions in no
+ * order. */
 int edit_find_batches(struct store_txn *t, uint32_t tenant, uint64_t first,
     uint64_t last, struct edit_reader *out) TALLY_MUST_CHECK;
 

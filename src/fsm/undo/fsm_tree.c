@@ -394,6 +394,10 @@ int fsm_op_tree_commit(
 	if (err || problem)
 		return err ? err : refuse_for(r, problem);
 	undo_tree_set_policy(&whole);
+	if (!op->undo.tree.digest.len)
+		c->first_batch = op->undo.batch.first
+				     ? op->undo.batch.first
+				     : store_state(c->txn)->revision + 1;
 	return commit(c, whole, &tree, r);
 }
 

@@ -60,6 +60,7 @@ enum undo_conflict {
 	UNDO_UNRETAINED, /* the history lacks the target */
 	UNDO_UNRECORDED, /* the history would lack what is overwritten */
 	UNDO_DEPENDENT,  /* skipped with its rename or its directory */
+	UNDO_EXPOSED,    /* its directory was replaced by a more open one */
 	UNDO_CONFLICTS
 };
 
@@ -134,6 +135,7 @@ struct undo_item {
 
 	/* The rest is private. */
 	uint16_t flags;
+	uint8_t privacy; /* of a directory; see undo_plan.c */
 	uint32_t parent; /* indexes of items */
 	uint32_t group;
 	uint32_t from;   /* the one that has the wanted entry's inode now */
@@ -215,6 +217,11 @@ int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint64_t disk_bytes, struct undo_opts opts,
     struct undo_plan *out) TALLY_MUST_CHECK;
 void undo_plan_fini(struct undo_plan *p);
+
+/* Get the first item that the plan removes, and that its caller has no right to
+ * bring back with a revert, or NULL. Returns a store error. */
+int undo_find_irreversible(
+    struct undo_plan *p, const struct undo_item **out) TALLY_MUST_CHECK;
 
 /* Get the last batch of the unfinished revert that the caller of op has begun
  * at its path, with the same arguments unless is_any. It has the totals after

@@ -391,25 +391,18 @@ static int is_own_removal(struct undo_plan *p, const struct undo_item *i,
 }
 
 /* Check that the caller could create an entry with this owner and group. */
-static int check_owner(
+static int check_new_owner(
     struct undo_plan *p, const struct undo_item *i, const struct entry *wanted)
 {
-	const struct cmd_caller *caller = &p->op.caller;
 	const struct query_scope s = scope_of(i->key);
 	struct tally_bytes dir = entry_key_path(i->key);
 	struct tally_attr a;
-	const bool is_own = wanted->uid == caller->uid;
-	bool is_back;
-	int err = is_moved_back(p, i, &is_back);
+	int err;
 
-	if (err || is_back ||
-	    (is_own && cmd_caller_in_group(caller, wanted->gid)))
-		return err;
-	err = is_own_removal(p, i, wanted, &is_back);
-	if (err || is_back)
-		return err;
-	if (!is_own)
+	if (wanted->uid != p->op.caller.uid)
 		return TALLY_EPERM;
+	if (cmd_caller_in_group(&p->op.caller, wanted->gid))
+		return 0;
 	do {
 		dir.len = tally_path_parent(dir);
 		err = query_stat(p->txn, &s, dir, &a);
@@ -417,6 +410,20 @@ static int check_owner(
 	if (err)
 		return err;
 	return a.mode & S_ISGID && a.gid == wanted->gid ? 0 : TALLY_EPERM;
+}
+
+/* Likewise, unless the caller only takes back a rename or a removal. */
+static int check_owner(
+    struct undo_plan *p, const struct undo_item *i, const struct entry *wanted)
+{
+	bool is_allowed;
+	int err = granted(check_new_owner(p, i, wanted), &is_allowed);
+
+	if (!err && !is_allowed)
+		err = is_moved_back(p, i, &is_allowed);
+	if (!err && !is_allowed)
+		err = is_own_removal(p, i, wanted, &is_allowed);
+	return err || is_allowed ? err : TALLY_EPERM;
 }
 
 bool undo_may_reown(const struct undo_plan *p, const struct entry *cur,
@@ -550,6 +557,50 @@ static int check_rights(
 	if (!(flags & CMD_CALLER_CHECK_MODES))
 		return 0;
 	return check_modes(p, i, cur, i->kind_wanted ? &wanted : NULL);
+}
+
+/* Check that the caller could revert the removal of i, whose entry is cur. This
+ * anticipates undo_may_see and check_rights. */
+static int check_return(
+    struct undo_plan *p, const struct undo_item *i, const struct entry *cur)
+{
+	const struct fsm_ctx as_caller = {.caller = p->op.caller};
+	const struct cmd_caller *caller = &p->op.caller;
+	struct tally_attr a;
+	int err = fsm_check_privilege(&as_caller, cur);
+
+	if (err || !(caller->flags & CMD_CALLER_CHECK_MODES))
+		return err;
+	entry_attr(cur, &a);
+	if (cur->uid != caller->uid &&
+	    (err = query_check_mode(caller, &a, QUERY_READ)))
+		return err;
+	/* See is_own_removal. */
+	if (!(caller->flags & CMD_CALLER_KEY_OWNER) && !cur->links)
+		return 0;
+	return check_new_owner(p, i, cur);
+}
+
+int undo_find_irreversible(struct undo_plan *p, const struct undo_item **out)
+{
+	*out = NULL;
+	for (const struct undo_item *i = p->items; i < p->items + p->count;
+	     i++) {
+		struct fsm_entry cur;
+		bool may_return;
+		int err;
+
+		if (!undo_applies(i) || i->action != UNDO_REMOVE)
+			continue;
+		err = undo_current(p, i->key, &cur);
+		if (!err)
+			err = granted(check_return(p, i, &cur.e), &may_return);
+		if (!err && !may_return)
+			*out = i;
+		if (err || *out)
+			return err;
+	}
+	return 0;
 }
 
 /* Check whether the history would omit, and no backup holds, an entry. */

@@ -38,6 +38,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 
 /* Skipping an item can cause further conflicts. After this many rounds, the
  * plan is refused. */
@@ -395,6 +396,73 @@ static int restore_parent(
 	return 0;
 }
 
+/* How a directory compares with the one that its returning entries were in. */
+enum privacy { PRIVACY_UNKNOWN, PRIVACY_KEPT, PRIVACY_LOST };
+
+/* Report whether a user may search or list now, who could not do so in was. */
+static bool is_more_open(const struct entry *now, const struct entry *was)
+{
+	const uint32_t group = S_IRGRP | S_IXGRP, others = S_IROTH | S_IXOTH;
+
+	if ((was->mode & (group | others)) == (group | others))
+		return false;
+	if (now->uid != was->uid || (now->gid != was->gid && now->mode & group))
+		return true;
+	return now->mode & ~was->mode & (group | others);
+}
+
+/* Check whether another client has put the directory cur at the path of dir
+ * since the base. */
+static int is_replaced_since_base(struct undo_plan *p,
+    const struct undo_item *dir, const struct entry *cur, bool *out)
+{
+	const struct history_id id = {cur->create_revision, 0};
+	struct history_change made;
+	struct entry at_base;
+	int err = history_get(p->txn, undo_view(p, 0, dir->key, undo_base(p)),
+	    dir->key, HISTORY_ATTRIBUTES, &at_base);
+
+	*out = err || at_base.ino != cur->ino;
+	if (!*out || fsm_is_local(err))
+		return err;
+	err = history_change_seek(p->txn, undo_tenant(dir), id, &made);
+	if (!err && made.id.revision == id.revision && made.first_batch)
+		*out = made.first_batch != p->op.undo.batch.first;
+	return fsm_is_local(err) ? err : 0;
+}
+
+/* Set dir->privacy, for all entries like child. They return into their own
+ * directory, unless the revert skips that, or another has taken its place. */
+static int compare_privacy(
+    struct undo_plan *p, struct undo_item *dir, const struct undo_item *child)
+{
+	const bool is_skipped = dir->conflict && p->op.undo.policy == UNDO_SKIP;
+	struct fsm_entry cur;
+	struct entry was;
+	bool is_lost;
+	int err;
+
+	if (p->op.type != CMD_REVERT || (!is_skipped && !undo_base(p)))
+		return 0;
+	if (dir->kind_now != TALLY_KIND_DIR || is_planned(p, dir) ||
+	    dir->privacy)
+		return 0;
+	dir->privacy = PRIVACY_KEPT;
+	err = undo_current(p, dir->key, &cur);
+	if (!err)
+		err = history_get(p->txn,
+		    undo_view(p, 0, dir->key, child->target), dir->key,
+		    HISTORY_ATTRIBUTES, &was);
+	if (err)
+		return fsm_is_local(err) ? err : 0;
+	is_lost = was.ino != cur.e.ino && is_more_open(&cur.e, &was);
+	if (is_lost && !is_skipped)
+		err = is_replaced_since_base(p, dir, &cur.e, &is_lost);
+	if (is_lost)
+		dir->privacy = PRIVACY_LOST;
+	return err;
+}
+
 /* Make sure that all ancestors of a new entry are directories. */
 static int place(struct undo_plan *p, struct undo_item *i)
 {
@@ -411,6 +479,11 @@ static int place(struct undo_plan *p, struct undo_item *i)
 			   dir->kind_wanted && p->op.undo.policy == UNDO_SKIP) {
 			/* It must not lose the protection of its directory. */
 			i->conflict = UNDO_DEPENDENT;
+			return 0;
+		} else if ((err = compare_privacy(p, dir, i))) {
+			return err;
+		} else if (dir->privacy == PRIVACY_LOST) {
+			i->conflict = UNDO_EXPOSED;
 			return 0;
 		}
 	for (dir = parent_of(p, i); !err && dir && !(dir->flags & UNDO_FILLED);
@@ -498,6 +571,23 @@ static int keep_directory(struct undo_plan *p, struct undo_item *i)
 	return 0;
 }
 
+/* Like was_empty, before the first selected change below i. That need not be
+ * among the changes that the plan undoes, if a later one has cancelled it. */
+static int was_empty_at_first(
+    struct undo_plan *p, const struct undo_item *i, bool *out)
+{
+	const struct undo_item *const end = p->items + p->count;
+	struct undo_item first = {.key = i->key, .target = i->target};
+
+	for (const struct undo_item *below = i + 1;
+	     below < end && tally_bytes_starts(below->key, i->key); below++)
+		if (below->key.p[i->key.len] == '/' &&
+		    below->flags & UNDO_SELECTED)
+			first.target = MIN(first.target, below->target);
+	*out = false;
+	return first.target < i->target ? was_empty(p, &first, out) : 0;
+}
+
 /* Plan to remove an automatic directory that loses its last entry, as a delete
  * would, unless it was empty before. A restore leaves those in its scope as
  * they were. */
@@ -517,6 +607,8 @@ static int prune(struct undo_plan *p, struct undo_item *i)
 		err = has_children(p, i, &is_needed);
 	if (!err && !is_needed && !undo_is_staged(p))
 		err = was_empty(p, i, &is_needed);
+	if (!err && !is_needed && p->op.type == CMD_REVERT)
+		err = was_empty_at_first(p, i, &is_needed);
 	if (!err && !is_needed) {
 		i->action = UNDO_REMOVE;
 		i->kind_wanted = 0;

@@ -17,6 +17,8 @@ OP(apply,
         .max = 64)
     ARG(parts, U64, 0, "the number of requests that have staged records",
         .max = UINT32_MAX)
+    ARG(first_batch, U64, 0, "for remove, the revision of the first removal of the same work, "
+        "with which this one forms an edit", .min = 1, .max = INT64_MAX)
     ARG(dry_run, BOOL, 0, "only report whether a commit would be refused")
     ARG(history_bytes, U64, 0, "for a dry run, what earlier commits of the same work add to the history",
         .max = INT64_MAX),
@@ -30,5 +32,6 @@ OP(apply,
         "A dry run takes all records in one request, and needs no chunks.",
     .result = "{added?: integer, changed?: integer, removed?: integer, "
         "expired?: integer, skipped?: integer, revision?, undo?: bytes, "
-        "refusal?: bytes, pause_warning?: string, history_bytes?: integer, retained?: boolean}; "
-        "a dry run adds its own history_bytes to the argument, and retained says whether the history can hold that sum")
+        "refusal?: bytes, pause_warning?: string, undo_warning?: bytes, "
+        "history_bytes?: integer, retained?: boolean}; "
+        "a dry run adds its own history_bytes to the argument, and retained says whether the history and the disk can hold that sum")

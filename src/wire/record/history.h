@@ -103,7 +103,8 @@ struct history_change {
 	enum history_kind kind;
 	enum tally_space space;
 	uint8_t command; /* enum cmd_type */
-	/* In a batch of a revert, the revision of its first batch; else 0. */
+	/* In a batch of a revert or a deletion, the revision of its first
+	 * batch; else 0. That of a deletion is as its client has stated it. */
 	uint64_t first_batch;
 	int64_t time_ns;
 	struct history_author author;

@@ -214,8 +214,8 @@ struct cmd_tree {
 	struct tally_bytes items; /* see wire/record/stage.h */
 	bool only_removes;        /* so a full store admits these items */
 	bool is_for_restore;      /* CMD_TREE_STAGE: rather than for an apply */
-	/* That a commit expects of the scope.
-	 * Empty for any, if only_removes. */
+	/* That a commit expects of the scope. It may be empty if only_removes,
+	 * and the commit is then a batch of a deletion. */
 	struct tally_bytes digest;
 };
 
@@ -225,7 +225,9 @@ struct cmd_batch {
 	 * atomic. Whatever has changed since then is left alone. */
 	uint64_t base;
 	uint64_t planned; /* the same, or that at which it was resumed */
-	uint64_t first;   /* the revision of the first batch, when resuming */
+	/* The revision of the first batch, or 0 if none has been applied. The
+	 * batches of a deletion have only this; see struct cmd_tree. */
+	uint64_t first;
 	/* The struct undo_summary of the earlier batches, encoded. If this is
 	 * empty, the command is no batch, and selects as usual. */
 	struct tally_bytes totals;

@@ -221,7 +221,7 @@ END_TEST
 enum { KEYS = 2100, PER_TXN = 100 };
 
 /* Delete the keys from first up to end, as `tally delete -r` does. */
-static void delete_batch(int first, int end)
+static void delete_batch(int first, int end, uint64_t first_batch)
 {
 	struct cmd op = tfsm_op(CMD_TREE_COMMIT, "big");
 	struct tally_buf items;
@@ -235,6 +235,7 @@ static void delete_batch(int first, int end)
 	}
 	op.undo.tree.items = tally_buf_bytes(&items);
 	op.undo.tree.only_removes = true;
+	op.undo.batch.first = first_batch;
 	run(op);
 	tally_buf_fini(&items);
 }
@@ -260,36 +261,35 @@ static void create_keys(int first, int end)
 START_TEST(the_batches_of_a_large_delete_are_one_edit)
 {
 	create_keys(0, KEYS);
-	delete_batch(1100, KEYS);
+	delete_batch(1100, KEYS, 0);
 	set("beat", "1");
 	set("beat", "2");
 	tfsm_sleep_ms(&f, 8000);
-	delete_batch(100, 1100);
-	delete_batch(50, 100);
-	delete_batch(0, 50);
+	delete_batch(1099, 1100, 22);
+	delete_batch(50, 1099, 22);
+	delete_batch(0, 50, 0);
 	ck_assert_str_eq(edits(""), "1-21 22-26 23 24 27 ");
 }
 END_TEST
 
-START_TEST(a_delete_that_begins_again_is_another_edit)
+START_TEST(no_other_client_can_add_a_batch_to_a_delete)
 {
-	create_keys(0, KEYS);
-	delete_batch(1100, KEYS);
-	create_keys(1100, KEYS);
-	delete_batch(1100, KEYS);
-	delete_batch(100, 1100);
-	delete_batch(0, 100);
-	ck_assert_str_eq(edits(""), "1-21 22 23-32 33-35 ");
-}
-END_TEST
+	struct edit_scope scope;
+	struct edit_reader found;
+	size_t count;
 
-START_TEST(a_delete_that_ends_with_a_full_batch_omits_newer_keys)
-{
-	create_keys(100, 1100);
-	delete_batch(100, 1100);
 	create_keys(0, 100);
-	delete_batch(0, 100);
-	ck_assert_str_eq(edits(""), "1-10 11 12 13 ");
+	delete_batch(60, 100, 0);
+	user = 1;
+	delete_batch(30, 60, 2);
+	user = 0;
+	delete_batch(0, 30, 2);
+	ck_assert_str_eq(edits(""), "1 2-4 3 ");
+	scope = scope_of("");
+	ck_assert_int_eq(edit_find_batches(t, scope.tenant, 2, 4, &found), 0);
+	ck_assert_uint_eq(edit_revisions(&found.edit, &count)[1], 4);
+	ck_assert_uint_eq(count, 2);
+	edit_reader_fini(&found);
 }
 END_TEST
 
@@ -344,8 +344,7 @@ int main(void)
 	    another_author_neither_splits_nor_joins,
 	    a_writer_without_pauses_is_cut, the_lines_of_a_log_are_separate,
 	    the_batches_of_a_large_delete_are_one_edit,
-	    a_delete_that_begins_again_is_another_edit,
-	    a_delete_that_ends_with_a_full_batch_omits_newer_keys,
+	    no_other_client_can_add_a_batch_to_a_delete,
 	    a_revision_leads_to_its_save,
 	    a_save_that_trimming_has_cut_is_refused};
 

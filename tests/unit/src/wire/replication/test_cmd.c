@@ -146,6 +146,7 @@ static void fill_undo_payload(struct cmd *c)
 	case CMD_TREE_COMMIT:
 		c->undo.tree = (struct cmd_tree){
 		    51, 52, S("items"), true, false, S("digest")};
+		c->undo.batch.first = 53;
 		break;
 	case CMD_TREE_DISCARD:
 		c->undo.tree.id = 51;
