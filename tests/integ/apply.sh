@@ -279,6 +279,7 @@ test_a_preview_changes_no_namespace() {
 		expect_status 2 tally apply "$work/new" "/$space/dir"
 		expect_status 0 tally delete -r "/$space/dir" --dry-run
 		expect_match 'would apply: .* [12] removed'
+		[ "$space" != cache ] || expect_err 'cannot be undone'
 		expect_equal "$(revision)" "$before"
 		prints old tally get "/$space/dir/file"
 	done

@@ -343,6 +343,9 @@ static void print_result(const struct run *r, const cJSON *result)
 		    r->apply.digest);
 	else if (*undo_of(r, result))
 		cli_print_undo(r->apply.cli, undo_of(r, result));
+	else if (r->apply.space == TALLY_SPACE_CACHE)
+		(void)puts(
+		    "this cannot be undone, because the cache has no history");
 	else
 		(void)puts(
 		    "this cannot be undone, because the history has not retained all of it; "

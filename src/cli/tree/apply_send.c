@@ -277,8 +277,12 @@ int apply_preview(struct apply *a)
 	int status = CLI_DONE;
 
 	/* send_node would store its entries. */
-	if (a->space == TALLY_SPACE_CACHE)
+	if (a->space == TALLY_SPACE_CACHE) {
+		(void)fputs(
+		    "tally: warning: this cannot be undone, because the cache has no history\n",
+		    stderr);
 		return CLI_DONE;
+	}
 	tally_buf_init(&s.batch, SIZE_MAX);
 	for (size_t i = 0;
 	     !status && i < a->count && s.batch.len <= PREVIEW_BYTES_MAX; i++)
