@@ -152,6 +152,8 @@ static void fetch_half(void)
 	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 1000);
 	COPIES_UNTIL(atomic_load(&ranges) >= 8);
 	COPIES_UNTIL(part_size() >= 3 << 20);
+	/* The transfer begins before the source has finished its copy. */
+	COPIES_UNTIL(metrics_get(METRIC_COPIES_MADE) >= 1);
 }
 
 START_TEST(lost_replies_are_retried)
