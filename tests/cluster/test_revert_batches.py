@@ -120,13 +120,22 @@ def hold_lock(sandbox, node, key):
     wait_for(ready.exists, "the lock")
 
 
+def refuses(node, reason, *command):
+    """One step would fit, but all other clients would have to wait for it."""
+    start = revision(node)
+    for mode in "--dry-run", "--yes":
+        refusal = node.tally(*command, mode, status=None)
+        assert refusal.status and reason in refusal.err and revision(node) == start, refusal
+
+
 def test_the_quota_must_hold_between_the_batches(small):
     """Going back passes through a state with both directories, which no longer fits."""
     before = fill(small.api, "old", top="a")
     fill(small.api, "new", top="b")
     fill(small.api, None, top="a")
     small.tally("limits", "entries=50", on_socket=True)
-    assert "would revert: 40 added" in small.tally("revert", "--since", before, "--dry-run").out
+    refuses(small, "quota exceeded", "revert", "--since", before)
+    small.tally("limits", "entries=90", on_socket=True)
     small.tally("revert", "--since", before, "--yes")
     assert list(contents(small).values()) == ["old"] * 40
 
@@ -135,6 +144,8 @@ def test_the_batches_do_not_push_their_targets_out_of_the_history(small):
     before = fill(small.api, "a" * 20000)
     fill(small.api, "b" * 20000)
     small.tally("history", "limits", "--bytes", "1200K", "--yes", on_socket=True)
+    refuses(small, "tally history limits", "revert", "--since", before)
+    small.tally("history", "limits", "--bytes", "2M", "--yes", on_socket=True)
     small.tally("revert", "--since", before, "--yes")
     assert list(contents(small).values()) == ["a" * 20000] * 40
 
@@ -543,6 +554,25 @@ def test_a_deletion_warns_if_the_history_cannot_retain_it(node, count, limit):
     assert "cannot be undone" in node.tally("delete", "-r", "--dry-run", "d").err
     deleted = node.tally("delete", "-r", "--yes", "d")
     assert "cannot be undone" in deleted.out + deleted.err
+
+
+@pytest.mark.parametrize("space", ["keys", "blobs"])
+def test_the_undo_of_a_deletion_finds_room_unless_the_preview_has_warned(sandbox, node, space):
+    """The limit shrinks, until the history is full of older changes, and then too small."""
+    tree = sandbox.dir / "tree"
+    tree.mkdir()
+    for n in range(10001):
+        (tree / str(n)).write_text("x")
+    node.tally("import", tree, f"/{space}/d")
+    outcomes = set()
+    for limit in range(60, 0, -4):
+        node.tally("history", "limits", "--bytes", f"{limit}M", "--yes", on_socket=True)
+        deleted = node.tally("delete", "-r", "--yes", f"/{space}/d")
+        outcomes.add("cannot be undone" in deleted.err)
+        if True in outcomes:
+            break
+        run_undo(node, deleted.out)
+    assert outcomes == {False, True}
 
 
 ENTRIES = {"own": {"uid": USER, "gid": USER},

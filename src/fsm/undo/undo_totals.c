@@ -505,17 +505,12 @@ int undo_check_totals(struct undo_plan *p)
 	const bool is_small =
 	    undo_changes(&p->summary) <= p->opts.atomic_entries &&
 	    weight_of(p) <= UNDO_ATOMIC_BYTES;
-	const bool may_be_atomic =
-	    !undo_is_refused(p) &&
-	    p->views[0].access_steps <= UNDO_ACCESS_STEPS_MAX;
 
 	if (err || !p->opts.batch_entries || (is_small && undo_is_refused(p)))
 		return err;
 	if (is_small && is_quick_to_select(p) && !undo_base(p))
 		return 0;
-	err = check_as(p, is_small ? ONE_BATCH : BATCHES);
-	/* One command needs no room for the states in between. */
-	if (!err && undo_is_refused(p) && may_be_atomic)
-		err = check_as(p, SELECTION);
-	return err;
+	if (is_small && ((err = check_as(p, ONE_BATCH)) || !undo_is_refused(p)))
+		return err;
+	return check_as(p, BATCHES);
 }

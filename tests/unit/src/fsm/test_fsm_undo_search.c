@@ -545,6 +545,13 @@ static bool may_link_twice(const struct cmd *op)
 	return may;
 }
 
+/* Batches also need room for the states in between. */
+static bool lacks_room(void)
+{
+	return summary.n[UNDO_F_PROBLEM] == UNDO_OVER_QUOTA ||
+	       summary.n[UNDO_F_PROBLEM] == UNDO_UNRECOVERABLE;
+}
+
 /* Batches must end as the atomic revert does. If that is refused, none runs. */
 static void try_batches(struct cmd op, between_fn *between)
 {
@@ -569,7 +576,7 @@ static void try_batches(struct cmd op, between_fn *between)
 		/* A batch does not know of the names that are skipped. */
 		must_be_like(&atomic, knows_links && !has_skipped);
 	} else if (between == go_on || !may_stop_resumed()) {
-		MUST(!is_accepted && revision() == before,
+		MUST((!is_accepted || lacks_room()) && revision() == before,
 		    "the batches are refused: problem %" PRIu64
 		    ", conflict %" PRIu64 " of \"%.*s\"",
 		    summary.n[UNDO_F_PROBLEM], summary.n[UNDO_F_CONFLICT],
