@@ -3,7 +3,7 @@
 # Cut the power under load: shut ext4 down without flushing its journal, so that
 # everything not yet synced is lost. writers.c checks that every acknowledged
 # write survives exactly once. All nodes share the disk and fail together.
-# Then cut it before each sync of a compaction.
+# Then cut it during a revert in batches, and before each sync of a compaction.
 #
 # TEST_ROUNDS=N sets the number of cuts, and TEST_SEED=N their schedule.
 set -eu
@@ -24,15 +24,17 @@ seed=${TEST_SEED:-1}
 echo "TEST_SEED=$seed"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=300 TALLY_RAFT_HEARTBEAT_MS=30
 export TALLY_RAFT_SNAPSHOT_ENTRIES=200 TALLY_MIN_FREE_BYTES=16M
+export TEST_BATCH_ENTRIES=4
 
-# cut_power ROUND: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. The
-# random delay times the fault; it does not wait for a condition.
+# cut_power ROUND [SECONDS]: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.
+# The random delay of up to SECONDS times the fault; it does not wait for a
+# condition.
 cut_power() {
 	python3 -c '
 import fcntl, os, random, struct, sys, time
-time.sleep(random.Random(sys.argv[2]).random() * 0.7)
+time.sleep(random.Random(sys.argv[2]).random() * float(sys.argv[3]))
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack("I", 2))
-' "$disk" "$seed.$1"
+' "$disk" "$seed.$1" "${2:-0.7}"
 }
 
 has_passed() {
@@ -66,6 +68,40 @@ power_cycle() {
 await_writes() {
 	wait_for has_passed $(($(at 1 status_of .visible_revision) + 20))
 	kill -0 "$writers_pid" || fail "$(cat "$work/writers")"
+}
+
+undone_values() {
+	tally dump undone/ | jq -c 'select(has("value")) | {key, value}'
+}
+
+# cut_revert: cut the power once a revert of 2,000 deletions has begun. Set
+# $count to the values that have survived. The same command must return the rest.
+cut_revert() {
+	seq 2000 | jq -c '{key: "undone/\(.)", value: "\(.)"}' | tally load >/dev/null
+	undone_values >"$work/values"
+	set -- revert undone --since "$(tally --json set undone.mark x | jq .revision)" --yes
+	at 1 http 'delete?key=undone/[1-2000]' -X POST --fail-early >/dev/null
+	tally "$@" >/dev/null 2>&1 &
+	revert=$!
+	track "$revert"
+	wait_closely tally get undone/2000 >/dev/null 2>&1
+	cut_power revert 0
+	end_process KILL "$revert"
+	power_cycle
+	count=$(undone_values | wc -l)
+	[ "$count" -gt 0 ] || fail "a value that had been read is gone"
+	[ "$count" -eq 2000 ] || tally "$@" >/dev/null
+	undone_values | cmp - "$work/values"
+	echo "power cut after $count values of a revert"
+}
+
+# On a busy machine, the revert can end before the cut.
+cut_revert_partway() {
+	for _ in 1 2 3 4 5; do
+		cut_revert
+		[ "$count" -eq 2000 ] || return 0
+	done
+	fail "no revert was interrupted"
 }
 
 is_held_or_done() {
@@ -114,6 +150,7 @@ run() {
 		cut_power "$round"
 		power_cycle
 	done
+	cut_revert_partway
 	[ "$size" -gt 1 ] || cut_compactions
 	stop_writers
 	# shellcheck disable=SC2086 # a list of numbers
