@@ -306,6 +306,9 @@ static void end_request(
 
 	if (err == TALLY_EAUTH)
 		audit_refusal(r, err);
+	/* Its job may have proposed commands. */
+	if (err == TALLY_EAUTH && r->op->slow && r->op->kind == OP_WRITE)
+		tally_fail_prefix(msg, "the request may be partly done");
 	if (r->on_revoked && !is_backlogged && tally_err_http(err) < 500)
 		r->on_revoked(r->revoked_arg, msg->text);
 	else if (is_backlogged || http_req_status(r->http))

@@ -8,6 +8,7 @@
 #include <sys/param.h>
 
 #include "base/text.h"
+#include "fsm/effect.h"
 #include "wire/api/name.h"
 
 enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
@@ -139,12 +140,17 @@ static int explain_unrecoverable(const struct cmd *cmd,
 		    "the history is turned off, so what is overwritten would be lost; "
 		    "turn it on (`tally history limits`)%s",
 		    or_save);
+	if (s->n[UNDO_F_LIMIT] == EFFECT_COMMAND_MAX)
+		return tally_fail(msg, TALLY_ETOOBIG,
+		    "what is overwritten would not fit in the history in one step, and would be lost; "
+		    "narrow the scope%s",
+		    or_save);
+	/* A plan may use seven eighths of the limit. */
 	return tally_fail(msg, TALLY_ETOOBIG,
-	    "what is overwritten would not fit in the history, and would be lost: "
-	    "with the other tenants' shares it needs %" PRIu64
-	    " bytes, and %" PRIu64
-	    " are allowed; narrow the scope, or raise the limit (`tally history limits`)%s",
-	    s->n[UNDO_F_NEEDED], s->n[UNDO_F_LIMIT], or_save);
+	    "these changes would not fit in the history beside what it must retain, so something would be lost; "
+	    "narrow the scope, or run `tally history limits --bytes %" PRIu64
+	    "M`%s",
+	    ((s->n[UNDO_F_NEEDED] / 7 * 8) >> 20) + 2, or_save);
 }
 
 int undo_explain_empty(
@@ -212,7 +218,7 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		return tally_fail(msg, TALLY_EQUOTA,
 		    "quota exceeded: the tenant would use %" PRIu64
 		    " of %" PRIu64
-		    " bytes or entries; reduce the usage or raise the limit (admin/limits/set)",
+		    " bytes or entries, if only temporarily; reduce the usage, or raise that limit with `tally limits`",
 		    s->n[UNDO_F_NEEDED], s->n[UNDO_F_LIMIT]);
 	case UNDO_UNRECOVERABLE:
 		return explain_unrecoverable(cmd, s, msg);

@@ -126,6 +126,7 @@ def refuses(node, reason, *command):
     for mode in "--dry-run", "--yes":
         refusal = node.tally(*command, mode, status=None)
         assert refusal.status and reason in refusal.err and revision(node) == start, refusal
+    return refusal.err
 
 
 def test_the_quota_must_hold_between_the_batches(small):
@@ -134,8 +135,8 @@ def test_the_quota_must_hold_between_the_batches(small):
     fill(small.api, "new", top="b")
     fill(small.api, None, top="a")
     small.tally("limits", "entries=50", on_socket=True)
-    refuses(small, "quota exceeded", "revert", "--since", before)
-    small.tally("limits", "entries=90", on_socket=True)
+    advice = refuses(small, "`tally limits`", "revert", "--since", before)
+    small.tally("limits", "entries=" + re.search(r"would use (\d+) of 50", advice)[1], on_socket=True)
     small.tally("revert", "--since", before, "--yes")
     assert list(contents(small).values()) == ["old"] * 40
 
@@ -144,8 +145,8 @@ def test_the_batches_do_not_push_their_targets_out_of_the_history(small):
     before = fill(small.api, "a" * 20000)
     fill(small.api, "b" * 20000)
     small.tally("history", "limits", "--bytes", "1200K", "--yes", on_socket=True)
-    refuses(small, "tally history limits", "revert", "--since", before)
-    small.tally("history", "limits", "--bytes", "2M", "--yes", on_socket=True)
+    advice = refuses(small, "tally history limits", "revert", "--since", before)
+    small.tally(*re.search(r"`tally (history limits .*?)`", advice)[1].split(), "--yes", on_socket=True)
     small.tally("revert", "--since", before, "--yes")
     assert list(contents(small).values()) == ["a" * 20000] * 40
 
@@ -260,6 +261,20 @@ def test_a_revert_reports_its_progress_and_stops_with_its_client(sandbox, small)
     assert "continuing the revert" in small.tally("revert", "d", "--dry-run", on_socket=True).out
     assert "continuing the revert" in small.tally("revert", "d", "--yes", on_socket=True).out
     assert len(contents(small)) == 2 * PAIRS
+
+
+@pytest.mark.parametrize("verb", ["revoke", "disable"] * 3)
+def test_a_revert_that_loses_its_key_says_that_it_has_begun(sandbox, small, verb):
+    """The revocation ends either the request or its next batch, whichever it meets first."""
+    key = small.create_key()
+    before = fill(small.api, "old", 2 * PAIRS)
+    last = fill(small.api, None, 2 * PAIRS)
+    env = {**small.remote_env(), "TALLY_KEY": sandbox.write("doomed", key)}
+    revert = start_tally(sandbox, env, "revert", "d", "--since", before, "--yes")
+    await_batch(revert, small, last)
+    small.tally("key", verb, key, on_socket=True)
+    output = revert.communicate()[0]
+    assert len(contents(small)) == 2 * PAIRS or re.search("stopped after|partly done", output), output
 
 
 def interrupt_revert(sandbox, node, *command):
@@ -554,6 +569,24 @@ def test_a_deletion_warns_if_the_history_cannot_retain_it(node, count, limit):
     assert "cannot be undone" in node.tally("delete", "-r", "--dry-run", "d").err
     deleted = node.tally("delete", "-r", "--yes", "d")
     assert "cannot be undone" in deleted.out + deleted.err
+
+
+@pytest.mark.parametrize("space", ["keys", "blobs"])
+@pytest.mark.parametrize("count", [5, 10001])
+@pytest.mark.parametrize("quota, usage", [("entries", "entries"), ("bytes", "bytes_on_disk")])
+def test_a_deletion_warns_if_the_quota_would_refuse_its_undo(sandbox, node, space, count, quota, usage):
+    tree = sandbox.dir / "tree"
+    tree.mkdir()
+    for n in range(count):
+        (tree / str(n)).write_text("x")
+    node.tally("import", tree, f"/{space}/d")
+    used = node.tally("--json", "limits").json["usage"][usage]
+    node.tally("limits", f"{quota}={used - 1}", on_socket=True)
+    assert "over its quota" in node.tally("delete", "-r", "--dry-run", f"/{space}/d").err
+    node.tally("limits", f"{quota}={used}", on_socket=True)
+    deleted = node.tally("delete", "-r", "--yes", f"/{space}/d")
+    assert "quota" not in deleted.err
+    run_undo(node, deleted.out)
 
 
 @pytest.mark.parametrize("space", ["keys", "blobs"])

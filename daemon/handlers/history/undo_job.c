@@ -945,6 +945,20 @@ static void report(struct run *r, struct tally_buf *out)
 
 /* --- the preview of an apply */
 
+/* A revert cannot return a tenant to a usage that exceeds its quota. */
+static int warn_of_quota(struct store_txn *t, struct tally_bytes tenant,
+    struct tally_errmsg *warning)
+{
+	struct query_limits limits;
+	const int err = query_limits(t, tenant, &limits);
+
+	for (size_t q = QUOTA_BYTES; !err && q <= QUOTA_ENTRIES; q++)
+		if (limits.max[q] && limits.used[q] > limits.max[q])
+			(void)tally_fail(warning, TALLY_EQUOTA,
+			    "the tenant is over its quota, so this cannot be undone until that is raised with `tally limits`");
+	return err;
+}
+
 /* Set *warning if the client could not revert all removals. */
 static int plan_tree(struct undo *u, struct undo_preview *v,
     struct store_txn *t, struct tally_errmsg *warning)
@@ -964,6 +978,8 @@ static int plan_tree(struct undo *u, struct undo_preview *v,
 			err = undo_find_irreversible(&plan, &irreversible);
 		if (irreversible)
 			undo_explain_irreversible(irreversible, warning);
+		else if (!err && v->summary.n[UNDO_F_REMOVED])
+			err = warn_of_quota(t, u->cmd.tenant, warning);
 		undo_plan_fini(&plan);
 	}
 	tally_buf_fini(&targets);
