@@ -12,6 +12,7 @@ EXTRA_DIST += %D%/cron %D%/debian %D%/logrotate
 EXTRA_DIST += %D%/container/Containerfile %D%/container/compose.yaml .dockerignore
 EXTRA_DIST += %D%/kubernetes/kustomization.yaml %D%/kubernetes/statefulset.yaml
 EXTRA_DIST += %D%/kubernetes/services.yaml %D%/kubernetes/disruption-budget.yaml
+EXTRA_DIST += %D%/kubernetes/restore.yaml
 EXTRA_DIST += %D%/systemd/tally-drill.service.in
 EXTRA_DIST += %D%/systemd/tally-mirror@.service.in %D%/kubernetes/mirror-sidecar.yaml
 if ENABLE_SERVER

@@ -613,8 +613,9 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 
 	d->saved = (struct peer_saved){.self = d->node_id, .is_founding = true};
 	memcpy(d->saved.cluster, store_cluster_id(d->store), MSG_CLUSTER_LEN);
-	/* A restore is deliberate, so the old cluster cannot supersede it. */
-	if (d->transport && !d->inspection.has_state)
+	/* A restore is deliberate, so the old cluster cannot supersede it,
+	 * unless the node has to wait for others to join. */
+	if (d->transport && (!d->inspection.has_state || d->join))
 		err = peer_file_save(d->conf.data_dir, &d->saved, msg);
 	if (!err)
 		err = main_run(d, msg);

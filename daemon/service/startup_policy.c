@@ -24,8 +24,9 @@ static enum startup_plan plan_without_log(const struct startup_facts *f)
 		return STARTUP_REFUSE_LOST_LOG;
 	/* A restore is a deliberate request for a new cluster. */
 	if (f->has_state)
-		return f->has_join_option ? STARTUP_REFUSE_OWN_DATA
-					  : STARTUP_BOOTSTRAP;
+		return f->has_join_option && !f->awaits_majority
+			   ? STARTUP_REFUSE_OWN_DATA
+			   : STARTUP_BOOTSTRAP;
 	if (f->has_cluster_id && !f->has_saved_peers && !f->can_only_join)
 		return STARTUP_REFUSE_NO_DATA;
 	return knows_cluster || f->has_fixed_port ? STARTUP_DISCOVER

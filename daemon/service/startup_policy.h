@@ -25,6 +25,7 @@ struct startup_facts {
 	bool is_founding; /* it bootstrapped, and has had no other voter */
 	bool is_admitted; /* DIR/peers records an unfinished join */
 	bool has_join_option;
+	bool awaits_majority; /* of bootstrap_expect, before it serves */
 	bool has_peer_port;
 	bool has_fixed_port; /* so an earlier node may have had its address */
 	bool has_cluster_id;

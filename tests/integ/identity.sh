@@ -130,6 +130,44 @@ test_superseded_node_stops_serving() {
 	expect_data 1
 }
 
+# restore_to N...: replace the data of those nodes by a backup of the running cluster.
+restore_to() {
+	on 1 backup download "$(on 1 backup create)" "$work/backup"
+	on 1 set owner later
+	crash 1 2 3
+	for n; do
+		rm -r "$work/n$n/data"
+		tally restore --from "$work/backup" -D "$work/n$n/data"
+	done
+}
+
+# etcd is restored on every node. Here that must not give several clusters.
+test_restored_node_serves_once_a_majority_has_joined() {
+	form_cluster
+	restore_to 2 3
+	rm -r "$work/n1/data"
+	for n in 2 3; do launch_listed $n; done
+	for n in 2 3; do
+		logged $n 'bootstrapped'
+		refused 3 'waiting for a majority' on $n --timeout 1 set owner "node $n"
+		readyz_is $n 503 || fail "node $n serves alone"
+	done
+	wipe 3
+	launch_listed 1
+	launch_listed 3
+	wait_for_three_voters
+	expect_data 1
+}
+
+test_restored_node_yields_to_the_running_cluster() {
+	form_cluster
+	restore_to 1
+	for n in 1 2 3; do launch_listed $n; done
+	logged 1 'alarm=superseded'
+	readyz_is 1 503 || fail "two clusters serve"
+	wait_for prints later on 2 get owner
+}
+
 test_wiped_majority_does_not_bootstrap() {
 	require_full
 	form_cluster

@@ -45,4 +45,20 @@ docker-compose down
 docker-compose up --detach
 eventually is_redundant node 3
 expect hello node 3 get greeting
+
+step "a backup restores to new volumes, and the old ones remain"
+node 1 backup create
+node 1 backup download latest >tally.backup
+node 1 set greeting later
+docker() { docker-compose "${@:2}"; }
+eval "$(doc_block compose-restore)"
+eventually is_redundant node 3
+expect hello node 3 get greeting
+eventually curl -fsS -H "Authorization: Bearer $key" \
+	'http://127.0.0.1:18082/db/api/v1/get?key=greeting'
+docker-compose down --volumes
+sed -i /^COMPOSE_PROJECT_NAME/d .env
+docker-compose up --detach
+eventually is_redundant node 3
+expect later node 3 get greeting
 docker-compose down --volumes

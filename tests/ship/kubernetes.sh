@@ -34,7 +34,9 @@ kube label namespace test pod-security.kubernetes.io/{enforce,warn}=restricted
 cp -r --no-preserve=mode "$top_srcdir/contrib/kubernetes" manifests
 openssl rand -base64 64 >manifests/secret
 kube apply --validate=strict --warnings-as-errors -k manifests
-kube get -o json statefulset,secret,service,poddisruptionbudget >objects.json
+kube create serviceaccount default # no controller does it here
+kube apply --validate=strict --warnings-as-errors -f manifests/restore.yaml
+kube get -o json statefulset,secret,service,poddisruptionbudget,pod,pvc >objects.json
 query() { jq -er "$1" objects.json; }
 template='.items[0].spec.template'
 container="$template.spec.containers[0]"
@@ -46,6 +48,8 @@ query "[.items[].spec.ports[]?.targetPort] - [$container.ports[].name] == []"
 service=$(query .items[0].spec.serviceName)
 query ".items[] | select(.metadata.name == \"$service\") | .spec |
 	.clusterIP == \"None\" and .publishNotReadyAddresses"
+query '.items[0] as $set | $set.spec.volumeClaimTemplates[0] as $claim | .items[-1] |
+	.metadata.name == "\($claim.metadata.name)-\($set.metadata.name)-0" and .spec == $claim.spec'
 
 step "the same checks reject a misspelled field and a privileged pod"
 for edit in s/minReadySeconds/minReadySecond/ 's/Escalation: false/Escalation: true/'; do
@@ -103,3 +107,16 @@ rm -r pod0
 start_pod 0
 eventually is_redundant node 0
 expect hello node 0 get greeting
+
+step "a backup restores to new volumes, and the other pods join"
+node 0 backup create
+node 0 backup download latest >tally.backup
+podman rm --force --time 0 tallyfs-{0,1,2}
+rm -r pod{0,1,2}
+python3 "$top_srcdir/tests/ship/pod.py" objects.json tallyfs-restore "$work/pod0" >arguments
+xargs -d '\n' -a arguments podman run --detach --network none
+podman exec -i tallyfs-restore tally restore --from - -D /var/lib/tally <tally.backup
+podman rm --force tallyfs-restore
+for n in 2 1 0; do start_pod $n; done
+eventually is_redundant node 2
+expect survived node 2 get outage

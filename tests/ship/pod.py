@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Do the kubelet's part for one pod of a StatefulSet.
+"""Do the kubelet's part for one pod, or one of a StatefulSet.
 
 usage: pod.py OBJECTS POD DIR
 
-OBJECTS is the output of `kubectl get -o json` for the StatefulSet and its secret.
+OBJECTS is the output of `kubectl get -o json` for the StatefulSet, its secret and a pod.
 Creates the pod's volumes in DIR, with the owners and modes that the kubelet gives
 them, and prints the arguments of `podman run`, one per line.
 """
@@ -17,7 +17,8 @@ import sys
 objects = {o["kind"]: o for o in json.load(open(sys.argv[1]))["items"]}
 name, directory = sys.argv[2:]
 statefulset = objects["StatefulSet"]["spec"]
-pod = statefulset["template"]["spec"]
+pod = (objects["Pod"] if objects["Pod"]["metadata"]["name"] == name
+       else statefulset["template"])["spec"]
 (container,) = pod["containers"]
 security = pod["securityContext"] | container["securityContext"]
 volumes = {v["name"]: v for v in pod["volumes"]}
@@ -65,7 +66,7 @@ def value_of(variable):
     return name
 
 
-env = {v["name"]: value_of(v) for v in container["env"]}
+env = {v["name"]: value_of(v) for v in container.get("env", [])}
 args = [
     f"--name={name}",
     f"--hostname={name}",
@@ -73,9 +74,10 @@ args = [
     f"--group-add={security['fsGroup']}",
     f"--read-only={security['readOnlyRootFilesystem']}",
     "--read-only-tmpfs=false",
-    f"--memory={container['resources']['limits']['memory'].rstrip('i')}",
     f"--stop-timeout={pod['terminationGracePeriodSeconds']}",
 ]
+if "limits" in container["resources"]:
+    args.append(f"--memory={container['resources']['limits']['memory'].rstrip('i')}")
 if not security["allowPrivilegeEscalation"]:
     args.append("--security-opt=no-new-privileges")
 args += [f"--cap-drop={c}" for c in security["capabilities"]["drop"]]
@@ -86,7 +88,8 @@ for mount in container["volumeMounts"]:
         create_volume(mount["name"], path)
     access = "ro" if mount.get("readOnly") else "rw"
     args.append(f"--mount=type=bind,src={path},dst={mount['mountPath']},{access}")
-assert "command" not in container
+if "command" in container:
+    args.append(f"--entrypoint={json.dumps(container['command'])}")
 args.append("localhost/tallyfs")
-args += [re.sub(r"\$\((\w+)\)", lambda m: env[m[1]], a) for a in container["args"]]
+args += [re.sub(r"\$\((\w+)\)", lambda m: env[m[1]], a) for a in container.get("args", [])]
 print("\n".join(args))
