@@ -57,6 +57,7 @@ struct client {
 	struct tally_bytes tenant;
 	enum conf_role role;
 	bool may_back_up; /* member of backup.group */
+	bool is_on_metrics_port;
 
 	bool has_key;
 	/* The API key belongs to a tenant other than the operator's, or has a

@@ -17,9 +17,10 @@
 #define SCHEMA(name, args)
 #include "wire/api/op_table.h"
 
-/* Append the metrics of the mirrors of all tenants, or of "default". */
-void rollout_put_metrics(
-    struct store_txn *t, bool has_all_tenants, struct tally_buf *out);
+/* Append the metrics of the mirrors to the response. A mount shows one page to
+ * all its users, so only listen.metrics names prefixes that some user cannot
+ * list; elsewhere their mirrors are counted without labels. */
+void rollout_put_metrics(struct request *r, struct store_txn *t);
 
 extern const struct service backup_data_service;
 extern const struct service control_service;

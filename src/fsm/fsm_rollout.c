@@ -654,6 +654,18 @@ static int check_tenant_count(struct work *w)
 	    w, FSM_COUNT_ROLLOUTS, w->c->tenant.id, ROLLOUT_TENANT_RECORDS_MAX);
 }
 
+/* A pause never expires, so clients with only a part of the tenant cannot use
+ * more than half of its records for them. */
+static int check_pause(struct work *w)
+{
+	const struct cmd_caller *caller = &w->c->caller;
+
+	if (caller->prefix.len || caller->flags & CMD_CALLER_CHECK_MODES)
+		return check_count(w, FSM_COUNT_ROLLOUTS, w->c->tenant.id,
+		    ROLLOUT_TENANT_RECORDS_MAX / 2);
+	return w->exists ? 0 : check_tenant_count(w);
+}
+
 /* Select the mirror of a new report, and continue its previous one. */
 static int report_admit(
     struct work *w, struct rollout_report *report, int64_t *out_previous_ms)
@@ -743,8 +755,8 @@ int fsm_op_rollout_control(
 	struct rollout *rollout = &w->rollout;
 	int err = verb > ROLLOUT_FORGET ? TALLY_EINVAL : work_open(w, op);
 
-	if (!err && !w->exists && verb == ROLLOUT_PAUSE)
-		err = check_tenant_count(w);
+	if (!err && verb == ROLLOUT_PAUSE)
+		err = check_pause(w);
 	if (!err)
 		err = end_lost_turns(w);
 	r->has_number = !err;

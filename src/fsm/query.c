@@ -21,6 +21,7 @@ int query_scope(struct store_txn *t, enum tally_space space,
 	    .ended = found.ended,
 	    .created = found.created};
 	memcpy(out->max, found.max, sizeof(out->max));
+	out->max[QUOTA_ENTRIES] = tenant_entries_limit(&found);
 	return err == TALLY_ENOTENANT ? 0 : err;
 }
 
@@ -37,6 +38,7 @@ int query_limits(
 	memcpy(out->used, used.used, sizeof(used.used));
 	out->used[QUOTA_EVENTS] = found.events;
 	memcpy(out->max, found.max, sizeof(out->max));
+	out->max[QUOTA_ENTRIES] = tenant_entries_limit(&found);
 	return 0;
 }
 

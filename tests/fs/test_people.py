@@ -425,6 +425,41 @@ def test_credential_cannot_use_what_belongs_to_others(host):
     assert bob.request("GET", f"blob/chunk?hash={chunk}").status in (403, 404)
 
 
+def test_user_cannot_stop_the_rollouts_of_others(small_host):
+    host = small_host()
+    host.shell("root", "mkdir keys/conf; echo 1 >keys/conf/a")
+    ann = host.client(host.credential(ANN))
+    report = "rollout/report?prefix=conf&host=h&directory=d"
+    ann.post(report)
+    for option in "limit=1", "canary=true":
+        ann.post(f"{report}&{option}", fails="EPERM")
+    with ann.connect() as pipe:
+        for batch in range(330):
+            pipe.sendall(b"".join(
+                ann.encode("POST", f"rollout/control?verb=pause&prefix=team/{batch}.{n}")
+                for n in range(100)))
+            responses = b""
+            while responses.count(b"}") < 100:
+                responses += pipe.recv(1 << 16) or pytest.fail("the node has closed the connection")
+            if b"TALLY_ENOLOCK" in responses:
+                break
+    root = host.client(host.key_file.read_text())
+    root.post(f"{report}&limit=1")
+    root.post("rollout/control?verb=pause&prefix=other")
+
+
+def test_metrics_name_no_hidden_directory(small_host):
+    host = small_host()
+    host.shell("root", "mkdir -m 700 keys/private; mkdir keys/private/hidden")
+    for prefix in "team", "private/hidden":
+        host.node.api.post(f"rollout/report?prefix={prefix}&host=h&directory=d")
+    for command in "tally metrics", "cat metrics/prometheus":
+        wait_for(lambda: 'tally_mirrors{state="current"} 1' in host.shell(ANN, command).out
+                 or "hidden" in host.shell(ANN, command).out, "the second report")
+        page = host.shell(ANN, command).out
+        assert 'prefix="team/"' in page and "hidden" not in page
+
+
 def test_credential_cannot_lock_out_the_mount(small_host):
     host = small_host()
     credential = host.credential(ANN)

@@ -69,6 +69,7 @@ static void on_request(struct http_req *req, void *arg)
 		    "routes of listen.metrics accept no arguments", NULL);
 	} else {
 		r = request_new(arg, req, op);
+		r->client.is_on_metrics_port = true;
 		request_count(r);
 		request_finish(r, port_handlers[i].handler(r));
 	}

@@ -69,7 +69,7 @@ void account_put_metrics(struct request *r)
 	if (r->client.is_confined || !r->host->parts.node ||
 	    host_snapshot_latest(r->host, &t))
 		return;
-	rollout_put_metrics(t, sees_tenants, &r->out);
+	rollout_put_metrics(r, t);
 	if (!sees_tenants)
 		return;
 	put_family(t,

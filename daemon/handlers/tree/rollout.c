@@ -111,6 +111,11 @@ int handle_rollout_report(
 		return request_reject(r, "state", "a candidate");
 	if (report.good_at && !report.version)
 		return request_reject(r, "good_at", "a version");
+	/* Every user of a host has a credential, and could halt a version. */
+	if (r->client.has_credential && (report.limit || report.is_canary))
+		return request_fail(r, TALLY_EPERM,
+		    "a user's credential cannot take part in a staged rollout; "
+		    "omit --rollout and --canary, or give the mirror an API key");
 	rollout_copy_text(
 	    report.host, sizeof(report.host), tally_bytes_str(a->host));
 	rollout_copy_text(
@@ -228,11 +233,13 @@ struct mirror_metrics {
 	struct tally_buf *out;
 	int64_t now_ms;
 	bool has_all_tenants;
+	bool has_hidden_names;
 	struct tally_buf labels;     /* of the present rollout */
 	size_t *bytes_left;          /* the limit that applies to it */
 	uint32_t counts[CONDITIONS]; /* of its mirrors */
 	uint32_t others[CONDITIONS]; /* of rollouts beyond the limits */
 	size_t existing_bytes, absent_bytes;
+	size_t hidden_bytes; /* always 0 */
 };
 
 static unsigned condition_of(const struct rollout *rollout,
@@ -303,6 +310,11 @@ static void end_rollout(struct mirror_metrics *c)
 static int on_counted(const struct rollout *rollout,
     const struct rollout_report *report, void *arg)
 {
+	static const struct cmd_caller anyone = {.uid = UINT32_MAX,
+	    .gid = UINT32_MAX,
+	    .flags = CMD_CALLER_CHECK_MODES};
+	const struct tally_bytes path =
+	    tally_path_trim(tally_bytes_str(rollout->prefix));
 	struct mirror_metrics *c = arg;
 	struct query_scope scope;
 	struct tally_attr unused;
@@ -319,20 +331,23 @@ static int on_counted(const struct rollout *rollout,
 	err = query_scope(
 	    c->txn, rollout->space, tally_bytes_str(rollout->tenant), &scope);
 	if (!err)
-		err = query_stat(c->txn, &scope,
-		    tally_path_trim(tally_bytes_str(rollout->prefix)), &unused);
+		err = query_stat(c->txn, &scope, path, &unused);
 	c->bytes_left = err ? &c->absent_bytes : &c->existing_bytes;
+	if (!c->has_hidden_names &&
+	    query_access_listed(c->txn, &scope, &anyone, path, 0))
+		c->bytes_left = &c->hidden_bytes;
 	if (*c->bytes_left)
 		put_labels(rollout, &c->labels);
 	return 0;
 }
 
-void rollout_put_metrics(
-    struct store_txn *t, bool has_all_tenants, struct tally_buf *out)
+void rollout_put_metrics(struct request *r, struct store_txn *t)
 {
 	static const uint8_t tag = ROLLOUT_TAG;
+	struct tally_buf *out = &r->out;
 	struct mirror_metrics c = {.txn = t,
-	    .has_all_tenants = has_all_tenants,
+	    .has_all_tenants = request_sees_tenants(r),
+	    .has_hidden_names = r->client.is_on_metrics_port,
 	    .out = out,
 	    .now_ms = tally_clock_real_ns() / NS_PER_MS,
 	    .bytes_left = &c.existing_bytes,

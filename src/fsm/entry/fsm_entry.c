@@ -180,12 +180,12 @@ static void usage_add(struct fsm_ctx *c, uint64_t bytes, int sign)
 		c->cached += change;
 }
 
-static int usage_refuse(
-    const struct fsm_ctx *c, enum quota which, struct cmd_result *r)
+static int usage_refuse(const struct fsm_ctx *c, enum quota which, uint64_t max,
+    struct cmd_result *r)
 {
 	tally_assert(c->usage_loaded);
 	r->usage = c->usage.used[which];
-	r->limit = c->tenant.max[which];
+	r->limit = max;
 	r->limited = which;
 	return TALLY_EQUOTA;
 }
@@ -202,20 +202,21 @@ int fsm_check_quota(
 	err = usage_load(c);
 	if (err)
 		return err;
-	return c->usage.used[which] - was + is > max ? usage_refuse(c, which, r)
-						     : 0;
+	return c->usage.used[which] - was + is > max
+		   ? usage_refuse(c, which, max, r)
+		   : 0;
 }
 
 int fsm_check_growth(
     struct fsm_ctx *c, uint64_t bytes, uint64_t entries, struct cmd_result *r)
 {
-	const uint64_t max = c->tenant.max[QUOTA_ENTRIES];
+	const uint64_t max = tenant_entries_limit(&c->tenant);
 	int err = fsm_check_quota(c, 0, bytes, r);
 
 	if (!err)
 		err = usage_load(c);
 	if (!err && max && c->usage.used[QUOTA_ENTRIES] + entries > max)
-		err = usage_refuse(c, QUOTA_ENTRIES, r);
+		err = usage_refuse(c, QUOTA_ENTRIES, max, r);
 	return err;
 }
 

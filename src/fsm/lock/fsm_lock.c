@@ -695,6 +695,15 @@ static const struct lock_entry *lock_find_existing(
 	return NULL;
 }
 
+/* Ordinary users leave half of their tenant's locks to its mounts. */
+static uint64_t tenant_locks_max(const struct fsm_ctx *c)
+{
+	if (c->caller.flags & CMD_CALLER_CHECK_MODES)
+		return FSM_LOCKS_TENANT_MAX / 2;
+	return fsm_is_operator(c) ? FSM_LOCKS_OPERATOR_MAX
+				  : FSM_LOCKS_TENANT_MAX;
+}
+
 /* Decide, without changing anything, whether to grant (*out_now), queue or
  * refuse a request. */
 static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
@@ -712,8 +721,7 @@ static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
 	if (err)
 		return err;
 	if (l->n >= FSM_LOCKS_FILE_MAX || held >= FSM_LOCKS_SESSION_MAX ||
-	    of_tenant >= (fsm_is_operator(c) ? FSM_LOCKS_OPERATOR_MAX
-					     : FSM_LOCKS_TENANT_MAX))
+	    of_tenant >= tenant_locks_max(c))
 		return TALLY_ENOLOCK;
 	return !*out_now && op->lock.is_posix ? fsm_lock_check_deadlock(c, l, e)
 					      : 0;

@@ -17,6 +17,8 @@ enum {
 _Static_assert(
     TENANT_RECORD_MAX == TENANT_4_LEN + 8, "version 5 is the longest");
 
+enum { BYTES_PER_ENTRY = 64, ENTRIES_EXTRA = 16384 };
+
 static const int64_t TENANT_EVENTS_NS = 86400 * INT64_C(1000000000);
 
 bool tenant_is_internal(struct tally_bytes name)
@@ -213,6 +215,13 @@ int fsm_tenant_update(struct fsm_ctx *c)
 }
 
 /* --- limits */
+
+uint64_t tenant_entries_limit(const struct fsm_tenant *t)
+{
+	if (t->max[QUOTA_ENTRIES] || !t->max[QUOTA_BYTES])
+		return t->max[QUOTA_ENTRIES];
+	return t->max[QUOTA_BYTES] / BYTES_PER_ENTRY + ENTRIES_EXTRA;
+}
 
 /* The record is an attribute change of the root. Every revision needs one, or
  * watchers would conclude that they had missed it. */

@@ -61,7 +61,8 @@ OP(rollout_report,
     .routes = {V1 "rollout/report"}, .methods = OP_POST, .role = OP_READONLY,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_OWN_BUCKET,
     .help = "report the state of a mirror",
-    .details = "This needs only the right to read the prefix. "
+    .details = "This needs only the right to read the prefix, "
+        "but a user's credential cannot give limit or canary. "
         "The verdict is none, proceed, wait, canary, paused or halted. "
         "The value of resumed increases whenever the rollout is resumed. "
         "During a halt, a mirror without a version may install the one named by good, "
