@@ -133,6 +133,11 @@ typedef int (*query_event_fn)(
 int query_events(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes name, uint64_t from, query_event_fn on_block,
     void *arg) TALLY_MUST_CHECK;
+/* If *position is one that a retained event had before a restore, replace it
+ * with the present one. topic is the result of query_topic. */
+int query_event_position(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes name, const struct query_topic *topic,
+    uint64_t *position) TALLY_MUST_CHECK;
 /* Get the total numbers of sessions, grants and waits. */
 int query_lock_counts(
     struct store_txn *t, struct lock_counts *out) TALLY_MUST_CHECK;

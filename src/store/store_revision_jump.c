@@ -7,6 +7,7 @@
 #include "store/store_priv.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "wire/replication/cmd.h"
@@ -70,13 +71,14 @@ static int jump_expiry(struct jump *s, int64_t ms, struct tally_bytes to)
 			 tally_bytes(key, 8 + to.len), none, none);
 }
 
-/* Rename an event block to its new position. The key length is unchanged. */
-static int jump_block(struct jump *s, const struct entry *e)
+/* Rename an event block to its new position. The lengths are unchanged. */
+static int jump_block(struct jump *s, struct entry *e)
 {
 	struct tally_bytes key = tally_buf_bytes(&s->key);
 	struct tally_bytes path = entry_key_path(key);
 	uint8_t name[TOPIC_PATH_MAX], buf[ENTRY_KEY_MAX];
 	struct tally_bytes value = tally_buf_bytes(&s->value), to;
+	struct tally_buf moved = tally_buf(value.len);
 	uint64_t begin;
 	int err = topic_block_begin(path, &begin);
 
@@ -85,10 +87,14 @@ static int jump_block(struct jump *s, const struct entry *e)
 	path.len -= TOPIC_BLOCK_NAME_LEN + 1;
 	to = entry_key(buf, TALLY_SPACE_EVENTS, get_be32(key.p + 1),
 	    topic_block(name, path, begin + s->positions));
-	err = store_del(s->txn, STORE_ENTRY, key, value);
+	e->version += s->positions / TOPIC_JUMP_UNIT;
+	entry_encode(e, &moved);
+	err =
+	    moved.err ? moved.err : store_del(s->txn, STORE_ENTRY, key, value);
 	if (!err)
-		err = store_put(
-		    s->txn, STORE_ENTRY, to, value, tally_bytes(NULL, 0));
+		err = store_put(s->txn, STORE_ENTRY, to,
+		    tally_buf_bytes(&moved), tally_bytes(NULL, 0));
+	tally_buf_fini(&moved);
 	return err || !e->expires_at_ms ? err
 					: jump_expiry(s, e->expires_at_ms, to);
 }
@@ -220,7 +226,8 @@ int store_revision_jump(struct store_txn **t, struct store *parts)
 		us = JUMP_US_MAX;
 	(*t)->is_journaled = false; /* the archive records a gap */
 	st->revision += JUMP_MIN + us;
-	s.positions = JUMP_MIN + us * JUMP_POSITIONS_US;
+	s.positions =
+	    roundup(JUMP_MIN + us * JUMP_POSITIONS_US, TOPIC_JUMP_UNIT);
 	tally_buf_init(&s.key, ENTRY_KEY_MAX);
 	tally_buf_init(&s.value, CMD_ENTRY_MAX);
 	err = jump_events(&s);

@@ -113,6 +113,38 @@ test_only_the_newest_events_are_retained() {
 		= 3 ] || fail "the list of topics is wrong"
 }
 
+publish_to_orders() {
+	http events -d "{\"topic\":\"orders\",\"data\":$1}" | jq .sequence
+}
+
+# resumes_with SEQUENCE EXPECTED: that is what follows it, up to the event 9.
+resumes_with() {
+	http "events/subscribe?topic=orders&from=$1" -N >"$work/$1" &
+	wait_for grep -q '"data":9' "$work/$1"
+	expect_equal "$(jq -r '.data // (.op | select(. == "lost"))' "$work/$1" | xargs)" "$2"
+}
+
+test_a_position_outlasts_restores() {
+	first=$(publish_to_orders 1)
+	second=$(publish_to_orders 2)
+	for n in 1 2; do
+		tally backup download "$(tally backup create)" "$work/backup"
+		lost=$(publish_to_orders 0)
+		stop_daemon
+		mkdir "$work/restored$n"
+		tally restore --from "$work/backup" -D "$work/restored$n/data"
+		start_daemon "$work/restored$n"
+		[ "$(publish_to_orders $((n + 2)))" -gt "$lost" ] || fail "a number was reused"
+		[ $n = 2 ] || between=$(http 'events?topic=orders' | jq '.events[1].sequence')
+	done
+	publish_to_orders 9
+	resumes_with "$first" '2 3 4 9'
+	resumes_with "$second" '3 4 9'
+	resumes_with "$between" '3 4 9'
+	resumes_with "$lost" 'lost 1 2 3 4 9'
+	expect_equal "$(http "events?topic=orders&from=$second" | jq -c '[.events[].data]')" '[3,4,9]'
+}
+
 test_backups_include_events() {
 	seq 4 6 | tally publish many -
 	tally backup new events >/dev/null

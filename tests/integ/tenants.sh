@@ -102,7 +102,7 @@ test_the_rate_counts_the_entries_that_a_request_moves() {
 		set_rate 8
 		# shellcheck disable=SC2086 # several arguments
 		tally -k shop.key $command
-		refused 1 'retry in ([2-9]|1.) s' tally -k shop.key --timeout 1 get secret
+		refused 1 'retry in ([2-9]|[1-9].) s' tally -k shop.key --timeout 1 get secret
 		tally -t shop2 get k
 	done
 }

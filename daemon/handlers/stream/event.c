@@ -135,7 +135,7 @@ int event_put(struct request *r, uint64_t *sequence, uint64_t max)
 	return err;
 }
 
-int event_find_topic(struct request *r, uint64_t from, struct query_topic *out)
+int event_find_topic(struct request *r, uint64_t *from, struct query_topic *out)
 {
 	int err = check_topic_name(r);
 
@@ -143,13 +143,17 @@ int event_find_topic(struct request *r, uint64_t from, struct query_topic *out)
 	if (!err)
 		err =
 		    query_topic(r->view.txn, &r->view.scope, r->args.path, out);
-	if ((!err || err == TALLY_ENOTFOUND) && from > out->end)
+	if (!from)
+		return err;
+	if ((!err || err == TALLY_ENOTFOUND) && *from > out->end)
 		return request_fail(r, TALLY_ERANGE,
 		    "event %" PRIu64
 		    " does not exist yet; the newest is %" PRIu64
 		    ", so the topic may have been deleted",
-		    from, out->end);
-	return err;
+		    *from, out->end);
+	return err ? err
+		   : query_event_position(
+			 r->view.txn, &r->view.scope, r->args.path, out, from);
 }
 
 static int on_topic(
@@ -194,12 +198,13 @@ static int list_topics(struct request *r, const struct events_args *a)
 static int list_events(struct request *r, const struct events_args *a)
 {
 	struct query_topic topic;
-	uint64_t sequence;
-	int err = event_find_topic(r, a->from, &topic);
+	uint64_t sequence = a->from;
+	int err = event_find_topic(r, &sequence, &topic);
 
 	if (err)
 		return err;
-	sequence = a->has_from ? a->from : topic.begin;
+	if (!a->has_from)
+		sequence = topic.begin;
 	json_bytes(reply_begin(r), "topic", a->topic);
 	json_u64(&r->json, "oldest", topic.begin);
 	json_u64(&r->json, "newest", topic.end);
@@ -248,7 +253,7 @@ int handle_fs_topic(struct request *r, const struct fs_topic_args *a)
 	int err = a->size ? request_access(r, a->path, QUERY_READ) : 0;
 
 	if (!err)
-		err = event_find_topic(r, 0, &topic);
+		err = event_find_topic(r, NULL, &topic);
 	if (err)
 		return err;
 	w.position = MAX(a->offset, topic.begin);

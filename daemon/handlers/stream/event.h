@@ -7,11 +7,12 @@
 
 #include "daemon/handlers/handlers.h"
 
-/* Look up the request's topic in r->view, and check that sequence number `from`
- * is not in its future (TALLY_ERANGE). For a missing topic, *out is zeroed and
- * TALLY_ENOTFOUND is returned. */
-int event_find_topic(
-    struct request *r, uint64_t from, struct query_topic *out) TALLY_MUST_CHECK;
+/* Look up the request's topic in r->view. For a missing topic, *out is zeroed
+ * and TALLY_ENOTFOUND is returned. Unless from is NULL, check that this
+ * sequence number is not in the future (TALLY_ERANGE), and update one that is
+ * from before a restore. */
+int event_find_topic(struct request *r, uint64_t *from,
+    struct query_topic *out) TALLY_MUST_CHECK;
 /* Write up to max events after *sequence to r->json, and advance *sequence.
  * They become elements if an array is open, and otherwise lines. Returns
  * TALLY_EINTR if there are more. */

@@ -54,7 +54,7 @@ static int fill(struct stream *s)
 		return end_with(s,
 		    "all subscribers of this tenant were disconnected (events/shake); subscribe again");
 	if (!err)
-		err = event_find_topic(r, 0, &topic);
+		err = event_find_topic(r, NULL, &topic);
 	if (!err && sub->sequence && sub->sequence < topic.begin) {
 		metrics_add(METRIC_WATCH_LAGGED, 1);
 		json_str(reply_begin(r), "op", "lost");
@@ -101,7 +101,8 @@ int handle_subscribe(struct request *r, const struct subscribe_args *a)
 	struct subscription *sub = arena_alloc(&r->arena, sizeof(*sub));
 	struct query_topic topic;
 	struct cmd claim;
-	int err = event_find_topic(r, a->from, &topic);
+	uint64_t from = a->from;
+	int err = event_find_topic(r, &from, &topic);
 
 	if (err && err != TALLY_ENOTFOUND) /* its first event will create it */
 		return err;
@@ -110,7 +111,7 @@ int handle_subscribe(struct request *r, const struct subscribe_args *a)
 	    .stream.feed.needs_snapshot = true,
 	    .progress_ms = a->progress,
 	    .start_revision = r->revision,
-	    .sequence = a->has_from ? a->from : topic.end};
+	    .sequence = a->has_from ? from : topic.end};
 	r->context = sub;
 	r->on_free = on_free;
 	subscribers_add(r->host, r->client.tenant, 1);

@@ -256,9 +256,11 @@ static int rename_one(
 		    fsm_create_target_parents(c, op, (l.count + 1) * longer, r);
 	if (!err && !is_same)
 		err = rename_do(c, op, &l, r);
-	/* Even a refusal may have had to list them. */
-	r->number += l.count;
-	r->has_number = r->number > 0;
+	/* The rate limit charges for these, even if they were only listed. */
+	if (l.count >= CMD_TXN_MAX) {
+		r->number += l.count;
+		r->has_number = true;
+	}
 	tally_buf_fini(&l.paths);
 	return err;
 }

@@ -7,6 +7,10 @@
  * are never reused, even if the topic is deleted and recreated. An event's
  * sequence number is the position of its end. A block holds the events of one
  * command and is named after its starting position.
+ *
+ * A restore raises all positions by a multiple of TOPIC_JUMP_UNIT, which no
+ * topic can span, and the versions of the blocks by that factor. An earlier
+ * position of an event therefore still identifies it.
  */
 #ifndef TALLY_WIRE_RECORD_TOPIC_H
 #define TALLY_WIRE_RECORD_TOPIC_H
@@ -19,6 +23,8 @@ enum {
 	TOPIC_BLOCK_NAME_LEN = 16, /* hexadecimal digits */
 	TOPIC_PATH_MAX = 255 + 1 + TOPIC_BLOCK_NAME_LEN,
 };
+
+#define TOPIC_JUMP_UNIT (UINT64_C(1) << 40)
 
 struct topic {
 	uint64_t end;    /* position after the newest event */

@@ -339,7 +339,8 @@ struct cmd_result {
 	bool has_number;
 	bool succeeded;         /* TXN: compares matched; LOCK: granted */
 	struct tally_attr attr; /* for a removal, the last attributes */
-	/* BUMP: new value; EXPIRE: entries removed; RENAME: descendants. */
+	/* BUMP: new value; EXPIRE: entries removed; RENAME: descendants, unless
+	 * they are few. */
 	int64_t number;
 	uint64_t usage;     /* TALLY_EQUOTA: current usage ... */
 	uint64_t limit;     /* ... the limit ... */

@@ -806,50 +806,29 @@ START_TEST(a_tenant_leaves_sessions_for_others)
 }
 END_TEST
 
+/* Its ordinary users get the first half. */
 START_TEST(locks_of_a_tenant_are_limited)
 {
-	enum { FULL = FSM_LOCKS_TENANT_MAX / FSM_LOCKS_SESSION_MAX };
+	enum { HALF = FSM_LOCKS_TENANT_MAX / 2 / FSM_LOCKS_SESSION_MAX };
+	enum { FULL = 2 * HALF + 1 };
 	struct cmd lock = tfsm_op(CMD_LOCK, "");
 
 	lock.ino = UINT64_C(1) << 61;
 	for (int i = 0; i < FULL + 2; i++) {
-		const struct cmd open =
-		    session_of(i <= FULL ? "greedy" : "other");
+		struct cmd open = session_of(i <= FULL ? "greedy" : "other");
 
+		open.caller.flags = i <= HALF ? CMD_CALLER_CHECK_MODES : 0;
 		ck_assert_int_eq(tfsm_run(&f, &open), 0);
 		lock.tenant = open.tenant;
+		lock.caller = open.caller;
 		lock.lock.session.id = (uint64_t)f.r.number;
-		if (i < FULL)
-			repeat(lock, FSM_LOCKS_SESSION_MAX);
+		if (i == HALF || i == FULL)
+			ck_assert_int_eq(tfsm_run(&f, &lock), TALLY_ENOLOCK);
 		else
-			ck_assert_int_eq(
-			    tfsm_run(&f, &lock), i == FULL ? TALLY_ENOLOCK : 0);
+			repeat(lock, i < FULL ? FSM_LOCKS_SESSION_MAX : 1);
 		lock.ino += FSM_LOCKS_SESSION_MAX;
 	}
 	ck_assert_uint_eq(counts().locks, FSM_LOCKS_TENANT_MAX + 1);
-}
-END_TEST
-
-START_TEST(users_leave_half_of_the_locks)
-{
-	enum { HALF = FSM_LOCKS_TENANT_MAX / 2 / FSM_LOCKS_SESSION_MAX };
-	struct cmd lock = tfsm_op(CMD_LOCK, ""), open = session_of("shared");
-
-	lock.ino = UINT64_C(1) << 61;
-	lock.tenant = open.tenant;
-	for (int i = 0; i < HALF + 2; i++) {
-		lock.caller.flags = i <= HALF ? CMD_CALLER_CHECK_MODES : 0;
-		open.caller = lock.caller;
-		ck_assert_int_eq(tfsm_run(&f, &open), 0);
-		lock.lock.session.id = (uint64_t)f.r.number;
-		if (i < HALF)
-			repeat(lock, FSM_LOCKS_SESSION_MAX);
-		else
-			ck_assert_int_eq(
-			    tfsm_run(&f, &lock), i == HALF ? TALLY_ENOLOCK : 0);
-		lock.ino += FSM_LOCKS_SESSION_MAX;
-	}
-	ck_assert_uint_eq(counts().locks, FSM_LOCKS_TENANT_MAX / 2 + 1);
 }
 END_TEST
 
@@ -1193,7 +1172,6 @@ int main(void)
 	    session_count_is_limited,
 	    a_tenant_leaves_sessions_for_others,
 	    locks_of_a_tenant_are_limited,
-	    users_leave_half_of_the_locks,
 	    deadlock_is_refused,
 	    deadlock_search_is_bounded,
 	    random_requests_preserve_invariants,
