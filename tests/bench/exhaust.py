@@ -20,6 +20,11 @@ PACE_S = 0.001  # between its attempts: the attacker shares the processors
 HELD_MAX = min(20000, FILES_MAX - 100)
 NOISE = os.urandom(1020 << 10)  # the largest value
 
+
+def empty_keys(n):
+    return [{"op": "set", "key": f"e/{n:x}.{i:x}", "value": ""} for i in range(128)]
+
+
 # Each attack makes its nth attempt.
 ATTACKS = {
     "anonymous_connections": lambda t, n: t.open(),
@@ -33,6 +38,8 @@ ATTACKS = {
     "dumps": lambda t, n: t.begin("GET", "dump"),
     "chunks": lambda t, n: t.request("PUT", "blob/chunk", b"%d" % n + NOISE),
     "the_quota": lambda t, n: t.request("POST", f"set?key=k{n}", NOISE[:65536]),
+    "empty_keys": lambda t, n: t.request("POST", "txn", {"then": empty_keys(n)}),
+    "renames": lambda t, n: t.request("POST", "fs/rename?from=e&to=v&exchange=true"),
     "the_cache": lambda t, n: t.request("POST", f"cache/set?key=k{n}", NOISE[:65536]),
     "events": lambda t, n: t.request("POST", f"events?topic=t{n}", b"x" * 1000 + b"\n"),
     "sessions": lambda t, n: t.request("POST", "lock/open", {"ttl": 30}),
@@ -53,6 +60,8 @@ def main(attack, path, port, pid, seconds, report):
     for i in range(16):
         t.must("POST", f"set?key=v/{i}", b"x" * 16384)
     t.must("PUT", "blob/set?key=blob", NOISE * 6)
+    for n in range(int(min(float(seconds), 1) * 700) if attack == "renames" else 0):
+        t.must("POST", "txn", {"then": empty_keys(n)})
     # What the tenant would accumulate over minutes at its rate.
     for n in range(min(HEAD_START.get(attack, 0), int(float(seconds) * 2500), HELD_MAX)):
         ATTACKS[attack](t, n)

@@ -448,16 +448,31 @@ def test_user_cannot_stop_the_rollouts_of_others(small_host):
     root.post("rollout/control?verb=pause&prefix=other")
 
 
-def test_metrics_name_no_hidden_directory(small_host):
+def test_no_report_names_a_hidden_entry(small_host):
+    """Each feature that records a name gets one, and a user then reads all that needs none."""
     host = small_host()
-    host.shell("root", "mkdir -m 700 keys/private; mkdir keys/private/hidden")
-    for prefix in "team", "private/hidden":
+    host.shell("root", """mkdir -m 700 keys/private blobs/private cache/private
+        for space in keys blobs cache; do mkdir $space/private/HIDDEN
+            echo 1 >$space/private/HIDDEN/a; mv $space/private/HIDDEN/a $space/private/HIDDEN/b
+        done""")
+    for verb in "exclude", "purge":
+        host.node.tally("set", f"private/HIDDEN-{verb}", "1")
+        host.node.tally("history", verb, f"private/HIDDEN-{verb}", "--yes")
+    holder = host.spawn("root", "tally", "lock", "private/HIDDEN-lock", "--", "cat")
+    assert converse(holder, "locked") == "locked"
+    for prefix in "private/HIDDEN", "team":
         host.node.api.post(f"rollout/report?prefix={prefix}&host=h&directory=d")
-    for command in "tally metrics", "cat metrics/prometheus":
-        wait_for(lambda: 'tally_mirrors{state="current"} 1' in host.shell(ANN, command).out
-                 or "hidden" in host.shell(ANN, command).out, "the second report")
-        page = host.shell(ANN, command).out
-        assert 'prefix="team/"' in page and "hidden" not in page
+    wait_for(lambda: 'prefix="team/"' in host.shell(ANN, "cat metrics/prometheus").out, "the report")
+
+    ann = host.client(host.credential(ANN))
+    paths = json.loads((SOURCE / "doc/openapi.json").read_text())["paths"]
+    routes = [path for path, methods in paths.items()
+              if "get" in methods and not re.search("{|watch|subscribe", path)]
+    pages = {route: ann.request("GET", route).text for route in routes}
+    assert sum("team" in page for page in pages.values()) >= 3
+    pages["mount"] = host.shell(ANN, """find . -name watch -prune -o -name ctl -prune -o \
+        -type f -readable -print -exec cat {} + 2>&1 || :""").out
+    assert not [name for name, page in pages.items() if "HIDDEN" in page]
 
 
 def test_credential_cannot_lock_out_the_mount(small_host):

@@ -87,6 +87,8 @@ on db1 sh -e >/dev/null <<-'END'
 	head -c 70M /dev/urandom >blobs/art/large
 	: >blobs/art/empty
 	tally publish deploys one
+	tally --json events deploys | grep -o '"sequence":[0-9]*' | cut -d : -f 2 >keys/position
+	tally publish deploys two
 	tally tenant create shop
 	tally -t shop limits bytes=2M entries=100
 	tally -t shop set a b
@@ -143,6 +145,7 @@ done
 remote=(on db1 env TALLY_CA=/etc/tally/ca.pem tally -u https://db2:8080)
 expect b "${remote[@]}" -k shop.key get a
 not "${remote[@]}" -k revoked.key get app/k1
+expect two on ops tally subscribe deploys --from "$(on ops tally get position)" --limit 1
 
 step "backups and the archive work, and the old files are unchanged"
 on ops tally backup create moved

@@ -114,6 +114,8 @@ def freeze(sandbox, path):
 
     node = cluster[2]
     expected = {"api_key": write_as_clients(sandbox, node)}
+    expected["position"] = frozen.records(
+        node.tally("--json", "events", "deploys").stdout)[0]["sequence"]
     expected["backups"] = {"full": take_backup(node, "full")}
     holder = sandbox.spawn("tally", "-s", node.socket, "lock", "--lease", 300, "app/held", "cat",
                            stdin=subprocess.PIPE, log="holder")

@@ -50,7 +50,11 @@ def check_repository(sandbox, expected):
         tally("backup", "verify", label, *options)
         assert digest(contents(restore(sandbox, f"backup:{label}", *options))) == want, label
     tally("backup", "verify", "--archive", *options)
-    assert contents(restore(sandbox, *options)) == expected["contents"]
+    node = restore(sandbox, *options)
+    assert contents(node) == expected["contents"]
+    if "position" in expected:  # since 0.14.0
+        later = node.tally("subscribe", "deploys", "--from", expected["position"], "--limit", 1)
+        assert later.out == "version 2\n"
     for revision in expected["restorable"]:
         found = entries(restore(sandbox, revision, *options), "default")
         assert digest(found) == expected["past"][revision], f"at revision {revision}"
