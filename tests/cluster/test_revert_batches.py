@@ -164,6 +164,25 @@ def test_the_undo_in_all_tenants_covers_only_the_batches(sandbox, small):
     assert (values.count("new"), values.count("kept")) == (PAIRS, written)
 
 
+@pytest.mark.parametrize("verb, end", [("purge", "a"), ("exclude", "a"), ("purge", "a d z")])
+@pytest.mark.parametrize("in_batches", [False, True])
+def test_a_range_does_not_grow_when_its_edit_loses_an_end(sandbox, small, verb, end, in_batches):
+    first = fill(small.api, "new", 8, "a") - 7
+    if in_batches:
+        fill(small.api, "new", PAIRS)
+        last = fill(small.api, "new", 8, "z")
+        revert = start_tally(sandbox, {}, *small.remote_options(), "revert", "--since", first - 1, "--yes")
+        written = write_during(revert, small, last, lambda n: write(small.api, {f"beside/{n}": "kept"}))
+        edit = re.search(r"to undo this: tally revert (\S+)", revert.stdout.read())[1]
+    else:
+        write(small.remote_client(), {"beside/0": "kept"})
+        written, edit = 1, f"{first}-{fill(small.api, 'new', 8, 'z')}"
+    for path in end.replace(" d", " d" * in_batches).split():
+        small.tally("history", verb, path, "--yes", on_socket=True)
+    refusal = small.tally("revert", edit, "--yes", status=(0, 1)).err
+    assert len(contents(small, "beside/")) == written and "--exact" in refusal
+
+
 @pytest.mark.root
 def test_a_user_fills_the_read_only_directory_that_an_earlier_batch_has_made(small):
     small.admit_all_users()
