@@ -10,7 +10,6 @@
 #include <sys/stat.h>
 
 #include "daemon/api/audit.h"
-#include "daemon/api/rate_limit.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_trace.h"
 #include "daemon/consensus/budget.h"
@@ -299,9 +298,6 @@ static void complete(struct write *w)
 	release_share(w->request);
 	if (w->on_done)
 		answer(w, p->err);
-	if (!p->err && w->summary.type == CMD_RENAME && p->result.has_number)
-		rate_limit_charge_changes(
-		    w->request, (uint64_t)p->result.number);
 	if (!p->err && !p->result.err)
 		audit_change(w->request, &w->summary, &p->result);
 	request_trace_write(w->request, p);

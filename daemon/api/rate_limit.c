@@ -149,24 +149,12 @@ int rate_limit_charge(struct request *r, enum metrics_category category)
 	return is_allowed ? 0 : refuse(l, r, category, tightest.wait_s);
 }
 
-void rate_limit_charge_changes(struct request *r, uint64_t entries)
-{
-	const struct limiter *l = host_state(r->host, &rate_limit_service);
-	struct bucket b;
-
-	if (entries >= CMD_TXN_MAX && l->rate &&
-	    tenant_bucket(r, METRICS_VALUES, &b))
-		rate_borrow(l->rate, b.name, b.kind, &b.limit,
-		    tally_clock_mono_ns(), (unsigned)(entries / CMD_TXN_MAX));
-}
-
 static void on_close(struct host *h, void *state)
 {
 	struct limiter *l = state;
 
 	(void)h;
 	rate_free(l->rate);
-	l->rate = NULL;
 }
 
 const struct service rate_limit_service = {

@@ -14,8 +14,5 @@ extern const struct service rate_limit_service;
 /* Charge the request to its limits. Returns 0 or TALLY_ERATE. */
 int rate_limit_charge(
     struct request *r, enum metrics_category category) TALLY_MUST_CHECK;
-/* Charge the tenant of an admitted request for having changed so many entries,
- * as for the transactions that could have done it. Later requests pay. */
-void rate_limit_charge_changes(struct request *r, uint64_t entries);
 
 #endif

@@ -278,7 +278,7 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 		    "the staged records have expired or are incomplete; start again");
 	case UNDO_STAGING_FULL:
 		return tally_fail(msg, TALLY_EQUOTA,
-		    "too many other directories are being applied; "
+		    "too many other directories are being applied, or this one far exceeds the quota; "
 		    "try again once they have ended, or expired after 15 minutes");
 	case UNDO_TOO_LARGE:
 		return tally_fail(msg, TALLY_ETOOBIG,

@@ -7,7 +7,6 @@
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 
 #include "base/mem.h"
 #include "base/clock.h"
@@ -15,8 +14,7 @@
 struct rate_bucket {
 	uint8_t client[RATE_CLIENT_LEN];
 	uint64_t kind;
-	int64_t full_ns;         /* time of complete refill; 0 = unused */
-	struct rate_limit limit; /* of the last request */
+	int64_t full_ns; /* time of complete refill; 0 = unused */
 };
 
 struct rate {
@@ -70,10 +68,8 @@ bool rate_take(struct rate *r, const uint8_t client[RATE_CLIENT_LEN],
 	int64_t full = b->full_ns > now_ns ? b->full_ns : now_ns;
 	int64_t over;
 
-	/* A new limit cancels any debt. */
-	if (full > now_ns + all && memcmp(&b->limit, l, sizeof(*l)) != 0)
-		full = b->full_ns = now_ns + all;
-	b->limit = *l;
+	if (full > now_ns + all) /* the limit was raised */
+		full = now_ns + all;
 	over = full + one - now_ns - all;
 	*out = (struct rate_answer){0};
 	if (over > 0) {
@@ -83,14 +79,4 @@ bool rate_take(struct rate *r, const uint8_t client[RATE_CLIENT_LEN],
 	b->full_ns = full + one;
 	out->left = (unsigned)(-over / one);
 	return true;
-}
-
-void rate_borrow(struct rate *r, const uint8_t client[RATE_CLIENT_LEN],
-    unsigned kind, const struct rate_limit *l, int64_t now_ns, unsigned tokens)
-{
-	struct rate_bucket *b = rate_find(r, client, kind);
-
-	b->limit = *l;
-	b->full_ns =
-	    MAX(b->full_ns, now_ns) + NS_PER_S / l->limit * (int64_t)tokens;
 }

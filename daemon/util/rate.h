@@ -32,9 +32,5 @@ struct rate_answer {
 bool rate_take(struct rate *r, const uint8_t client[RATE_CLIENT_LEN],
     unsigned kind, const struct rate_limit *l, int64_t now_ns,
     struct rate_answer *out);
-/* Take more tokens, even if the bucket lacks them. It then stays empty until
- * they have been repaid, or its limit changes. */
-void rate_borrow(struct rate *r, const uint8_t client[RATE_CLIENT_LEN],
-    unsigned kind, const struct rate_limit *l, int64_t now_ns, unsigned tokens);
 
 #endif

@@ -648,22 +648,18 @@ static int check_count(
 	return !err && n >= max ? TALLY_ENOLOCK : err;
 }
 
-static int check_tenant_count(struct work *w)
-{
-	return check_count(
-	    w, FSM_COUNT_ROLLOUTS, w->c->tenant.id, ROLLOUT_TENANT_RECORDS_MAX);
-}
-
-/* A pause never expires, so clients with only a part of the tenant cannot use
- * more than half of its records for them. */
-static int check_pause(struct work *w)
+/* Ordinary users get half of the tenant's records. So do the pauses of a key
+ * with a prefix, since those have no other limit and never expire. */
+static int check_tenant_count(struct work *w, bool is_pause)
 {
 	const struct cmd_caller *caller = &w->c->caller;
+	const bool gets_half = caller->flags & CMD_CALLER_CHECK_MODES ||
+			       (is_pause && caller->prefix.len);
 
-	if (caller->prefix.len || caller->flags & CMD_CALLER_CHECK_MODES)
-		return check_count(w, FSM_COUNT_ROLLOUTS, w->c->tenant.id,
-		    ROLLOUT_TENANT_RECORDS_MAX / 2);
-	return w->exists ? 0 : check_tenant_count(w);
+	if (is_pause && w->exists && !gets_half)
+		return 0;
+	return check_count(w, FSM_COUNT_ROLLOUTS, w->c->tenant.id,
+	    ROLLOUT_TENANT_RECORDS_MAX / (gets_half ? 2U : 1U));
 }
 
 /* Select the mirror of a new report, and continue its previous one. */
@@ -676,7 +672,7 @@ static int report_admit(
 
 	rollout_mirror_id(report, mirror);
 	err = report_load(w, mirror, &old);
-	if (err == TALLY_ENOTFOUND && !(err = check_tenant_count(w)) &&
+	if (err == TALLY_ENOTFOUND && !(err = check_tenant_count(w, false)) &&
 	    !(err = check_count(w, FSM_COUNT_REPORTS, report->owner,
 		  ROLLOUT_OWNER_REPORTS_MAX)))
 		err = report_count(w, report->owner, 1);
@@ -756,7 +752,7 @@ int fsm_op_rollout_control(
 	int err = verb > ROLLOUT_FORGET ? TALLY_EINVAL : work_open(w, op);
 
 	if (!err && verb == ROLLOUT_PAUSE)
-		err = check_pause(w);
+		err = check_tenant_count(w, true);
 	if (!err)
 		err = end_lost_turns(w);
 	r->has_number = !err;

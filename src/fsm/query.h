@@ -80,6 +80,10 @@ int query_check_mode(const struct cmd_caller *caller,
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
+/* Likewise in a past state, for only the last component of the path. */
+int query_access_past_component(struct store_txn *t,
+    const struct query_scope *s, const struct cmd_caller *caller,
+    struct tally_bytes path, unsigned want) TALLY_MUST_CHECK;
 /* Check that the caller could learn of path by listing directories, given that
  * it has supplied the first `named` bytes. Returns 0, TALLY_EACCES or a store
  * error, whether or not path exists. */
@@ -133,11 +137,10 @@ typedef int (*query_event_fn)(
 int query_events(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes name, uint64_t from, query_event_fn on_block,
     void *arg) TALLY_MUST_CHECK;
-/* If *position is one that a retained event had before a restore, replace it
- * with the present one. topic is the result of query_topic. */
+/* If *position is from before the last restore or recovery, and that has not
+ * lost its event, raise it as that has raised the topic's positions. */
 int query_event_position(struct store_txn *t, const struct query_scope *s,
-    struct tally_bytes name, const struct query_topic *topic,
-    uint64_t *position) TALLY_MUST_CHECK;
+    struct tally_bytes name, uint64_t *position) TALLY_MUST_CHECK;
 /* Get the total numbers of sessions, grants and waits. */
 int query_lock_counts(
     struct store_txn *t, struct lock_counts *out) TALLY_MUST_CHECK;

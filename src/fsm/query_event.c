@@ -5,7 +5,6 @@
 #include "fsm/query.h"
 
 #include <string.h>
-#include <sys/param.h>
 
 #include "wire/record/topic.h"
 
@@ -107,29 +106,19 @@ int query_events(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-static int on_jumped_block(uint64_t begin, const struct entry *block, void *arg)
-{
-	(void)begin;
-	*(uint64_t *)arg = block->version - 1;
-	return TALLY_EINTR;
-}
-
 int query_event_position(struct store_txn *t, const struct query_scope *s,
-    struct tally_bytes name, const struct query_topic *topic,
-    uint64_t *position)
+    struct tally_bytes name, uint64_t *position)
 {
-	uint64_t units, now, jumped = 0;
-	int err;
+	uint8_t buf[TOPIC_JUMP_KEY_MAX];
+	struct tally_bytes jump;
+	const int err = store_get(
+	    t, STORE_USAGE, topic_jump_key(buf, s->tenant, name), &jump);
 
-	if (!*position || *position >= topic->begin)
-		return 0;
-	units = howmany(topic->begin - *position, TOPIC_JUMP_UNIT);
-	now = *position + units * TOPIC_JUMP_UNIT;
-	if (now > topic->end)
-		return 0;
-	/* The restore may have lost the event, and a new one have its place. */
-	err = query_events(t, s, name, now - 1, on_jumped_block, &jumped);
-	if (now == topic->begin || jumped >= units)
-		*position = now;
-	return err == TALLY_EINTR ? 0 : err;
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	if (jump.len != TOPIC_JUMP_LEN)
+		return TALLY_ECORRUPT;
+	if (*position <= get_le64(jump.p))
+		*position += get_le64(jump.p + 8);
+	return 0;
 }

@@ -7,9 +7,9 @@
 #include "store/store_priv.h"
 
 #include <string.h>
-#include <sys/param.h>
 
 #include "base/clock.h"
+#include "wire/path.h"
 #include "wire/replication/cmd.h"
 #include "wire/record/entry.h"
 #include "wire/record/history.h"
@@ -71,14 +71,13 @@ static int jump_expiry(struct jump *s, int64_t ms, struct tally_bytes to)
 			 tally_bytes(key, 8 + to.len), none, none);
 }
 
-/* Rename an event block to its new position. The lengths are unchanged. */
-static int jump_block(struct jump *s, struct entry *e)
+/* Rename an event block to its new position. The key length is unchanged. */
+static int jump_block(struct jump *s, const struct entry *e)
 {
 	struct tally_bytes key = tally_buf_bytes(&s->key);
 	struct tally_bytes path = entry_key_path(key);
 	uint8_t name[TOPIC_PATH_MAX], buf[ENTRY_KEY_MAX];
 	struct tally_bytes value = tally_buf_bytes(&s->value), to;
-	struct tally_buf moved = tally_buf(value.len);
 	uint64_t begin;
 	int err = topic_block_begin(path, &begin);
 
@@ -87,16 +86,28 @@ static int jump_block(struct jump *s, struct entry *e)
 	path.len -= TOPIC_BLOCK_NAME_LEN + 1;
 	to = entry_key(buf, TALLY_SPACE_EVENTS, get_be32(key.p + 1),
 	    topic_block(name, path, begin + s->positions));
-	e->version += s->positions / TOPIC_JUMP_UNIT;
-	entry_encode(e, &moved);
-	err =
-	    moved.err ? moved.err : store_del(s->txn, STORE_ENTRY, key, value);
+	err = store_del(s->txn, STORE_ENTRY, key, value);
 	if (!err)
-		err = store_put(s->txn, STORE_ENTRY, to,
-		    tally_buf_bytes(&moved), tally_bytes(NULL, 0));
-	tally_buf_fini(&moved);
+		err = store_put(
+		    s->txn, STORE_ENTRY, to, value, tally_bytes(NULL, 0));
 	return err || !e->expires_at_ms ? err
 					: jump_expiry(s, e->expires_at_ms, to);
+}
+
+/* Record the jump of a topic, so that its subscribers can resume. */
+static int jump_record(struct jump *s, uint64_t end)
+{
+	const struct tally_bytes key = tally_buf_bytes(&s->key);
+	const struct tally_bytes name = entry_key_path(key);
+	uint8_t buf[TOPIC_JUMP_KEY_MAX], value[TOPIC_JUMP_LEN];
+
+	if (tally_path_check_name(name)) /* the root */
+		return 0;
+	put_le64(value, end);
+	put_le64(value + 8, s->positions);
+	return store_put(s->txn, STORE_USAGE,
+	    topic_jump_key(buf, get_be32(key.p + 1), name),
+	    tally_bytes(value, sizeof(value)), tally_bytes(NULL, 0));
 }
 
 /* Advance the position with which a topic or root directory value begins. */
@@ -111,6 +122,9 @@ static int jump_dir(struct jump *s, struct entry *e)
 	if (e->value.len < 8 || e->value.len > sizeof(value))
 		return TALLY_ECORRUPT;
 	memcpy(value, e->value.p, e->value.len);
+	err = jump_record(s, get_le64(value));
+	if (err)
+		return err;
 	put_le64(value, get_le64(value) + s->positions);
 	e->value.p = value;
 	tally_buf_init(&out, s->value.len);
@@ -168,10 +182,9 @@ static int jump_feed(struct store_txn *t)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Clear the index of removed files, which refers to the change feed. */
-static int jump_removed(struct store_txn *t)
+/* Delete the records of one kind in STORE_USAGE. */
+static int jump_clear(struct store_txn *t, uint8_t tag)
 {
-	static const uint8_t tag = ENTRY_REMOVED_TAG;
 	const struct tally_bytes prefix = {&tag, 1};
 	struct tally_bytes key, value;
 	struct store_iter *it;
@@ -226,11 +239,12 @@ int store_revision_jump(struct store_txn **t, struct store *parts)
 		us = JUMP_US_MAX;
 	(*t)->is_journaled = false; /* the archive records a gap */
 	st->revision += JUMP_MIN + us;
-	s.positions =
-	    roundup(JUMP_MIN + us * JUMP_POSITIONS_US, TOPIC_JUMP_UNIT);
+	s.positions = JUMP_MIN + us * JUMP_POSITIONS_US;
 	tally_buf_init(&s.key, ENTRY_KEY_MAX);
 	tally_buf_init(&s.value, CMD_ENTRY_MAX);
-	err = jump_events(&s);
+	err = jump_clear(*t, TOPIC_JUMP_TAG);
+	if (!err)
+		err = jump_events(&s);
 	tally_buf_fini(&s.key);
 	tally_buf_fini(&s.value);
 	*t = s.txn;
@@ -238,8 +252,8 @@ int store_revision_jump(struct store_txn **t, struct store *parts)
 		err = jump_history(*t, from);
 	if (!err)
 		err = store_end_ancestry(*t, from);
-	if (!err)
-		err = jump_removed(*t);
+	if (!err) /* these refer to the change feed */
+		err = jump_clear(*t, ENTRY_REMOVED_TAG);
 	return err ? err : jump_feed(*t);
 }
 

@@ -433,6 +433,13 @@ def test_user_cannot_stop_the_rollouts_of_others(small_host):
     ann.post(report)
     for option in "limit=1", "canary=true":
         ann.post(f"{report}&{option}", fails="EPERM")
+    ann.post(f"{report}&version={1:016x}&good_at=999")
+    root = host.client(host.key_file.read_text())
+    failing = f"rollout/report?prefix=conf&directory=d&limit=1&candidate={2:016x}"
+    root.post(f"{failing}&host=first&state=waiting")
+    root.post(f"{failing}&host=first&state=failed&error=e")
+    refusal = root.post(f"{failing}&host=new&state=waiting")
+    assert refusal["verdict"] == "halted" and "good" not in refusal
     with ann.connect() as pipe:
         for batch in range(330):
             pipe.sendall(b"".join(
@@ -443,15 +450,16 @@ def test_user_cannot_stop_the_rollouts_of_others(small_host):
                 responses += pipe.recv(1 << 16) or pytest.fail("the node has closed the connection")
             if b"TALLY_ENOLOCK" in responses:
                 break
-    root = host.client(host.key_file.read_text())
+    ann.post(f"{report}2", fails="ENOLOCK")
     root.post(f"{report}&limit=1")
     root.post("rollout/control?verb=pause&prefix=other")
 
 
-def test_no_report_names_a_hidden_entry(small_host):
+@pytest.mark.parametrize("mode", [700, 711])
+def test_no_report_names_a_hidden_entry(small_host, mode):
     """Each feature that records a name gets one, and a user then reads all that needs none."""
     host = small_host()
-    host.shell("root", """mkdir -m 700 keys/private blobs/private cache/private
+    host.shell("root", f"""mkdir -m {mode} keys/private blobs/private cache/private
         for space in keys blobs cache; do mkdir $space/private/HIDDEN
             echo 1 >$space/private/HIDDEN/a; mv $space/private/HIDDEN/a $space/private/HIDDEN/b
         done""")
@@ -472,6 +480,8 @@ def test_no_report_names_a_hidden_entry(small_host):
     assert sum("team" in page for page in pages.values()) >= 3
     pages["mount"] = host.shell(ANN, """find . -name watch -prune -o -name ctl -prune -o \
         -type f -readable -print -exec cat {} + 2>&1 || :""").out
+    for command in "revert --since 1", "revert private/ --since 1", "revert 1-99 --exact", "diff 1":
+        pages[command] = host.shell(ANN, f"tally {command} 2>&1 || :").out
     assert not [name for name, page in pages.items() if "HIDDEN" in page]
 
 

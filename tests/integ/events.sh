@@ -119,30 +119,31 @@ publish_to_orders() {
 
 # resumes_with SEQUENCE EXPECTED: that is what follows it, up to the event 9.
 resumes_with() {
-	http "events/subscribe?topic=orders&from=$1" -N >"$work/$1" &
-	wait_for grep -q '"data":9' "$work/$1"
-	expect_equal "$(jq -r '.data // (.op | select(. == "lost"))' "$work/$1" | xargs)" "$2"
+	stream=$(mktemp -p "$work")
+	http "events/subscribe?topic=orders&from=$1" -N >"$stream" &
+	wait_for grep -q '"data":9' "$stream"
+	expect_equal "$(jq -r '.data // (.op | select(. == "lost"))' "$stream" | xargs)" "$2"
 }
 
-test_a_position_outlasts_restores() {
+test_a_position_outlasts_a_restore() {
 	first=$(publish_to_orders 1)
 	second=$(publish_to_orders 2)
-	for n in 1 2; do
-		tally backup download "$(tally backup create)" "$work/backup"
-		lost=$(publish_to_orders 0)
+	tally backup download "$(tally backup create)" "$work/backup"
+	lost=$(publish_to_orders 0)
+	for n in 1 2; do # the second restore loses the events of the first
 		stop_daemon
 		mkdir "$work/restored$n"
 		tally restore --from "$work/backup" -D "$work/restored$n/data"
 		start_daemon "$work/restored$n"
-		[ "$(publish_to_orders $((n + 2)))" -gt "$lost" ] || fail "a number was reused"
-		[ $n = 2 ] || between=$(http 'events?topic=orders' | jq '.events[1].sequence')
+		new=$(publish_to_orders 3)
+		[ "$new" -gt "$lost" ] || fail "a number was reused"
+		publish_to_orders 9
+		resumes_with "$first" '2 3 9'
+		resumes_with "$second" '3 9'
+		resumes_with "$lost" 'lost 1 2 3 9'
+		expect_equal "$(http "events?topic=orders&from=$second" | jq -c '[.events[].data]')" '[3,9]'
+		lost=$new
 	done
-	publish_to_orders 9
-	resumes_with "$first" '2 3 4 9'
-	resumes_with "$second" '3 4 9'
-	resumes_with "$between" '3 4 9'
-	resumes_with "$lost" 'lost 1 2 3 4 9'
-	expect_equal "$(http "events?topic=orders&from=$second" | jq -c '[.events[].data]')" '[3,4,9]'
 }
 
 test_backups_include_events() {

@@ -84,29 +84,6 @@ test_bytes_also_limit_the_entries() {
 	load_empty_keys 40000
 }
 
-has_all_tokens() {
-	curl -sS -D - -o /dev/null --unix-socket "$TALLY_SOCKET" -H "Authorization: $(cat shop.key)" \
-		'http://tally/db/api/v1/get?key=secret' | tr -d '\r' >response
-	grep -qx "X-RateLimit-Remaining: $(($1 - 1))" response
-}
-
-set_rate() {
-	tally -t shop limits "rate=$1"
-	wait_for has_all_tokens "$1"
-}
-
-test_the_rate_counts_the_entries_that_a_request_moves() {
-	load_empty_keys 12800
-	for command in 'mv a b' 'revert b --yes'; do
-		set_rate 1000
-		set_rate 8
-		# shellcheck disable=SC2086 # several arguments
-		tally -k shop.key $command
-		refused 1 'retry in ([2-9]|[1-9].) s' tally -k shop.key --timeout 1 get secret
-		tally -t shop2 get k
-	done
-}
-
 test_a_new_tenant_inherits_nothing() {
 	old=$(tally --json -t shop set secret old | jq .revision)
 	tally -t shop limits rate=12345

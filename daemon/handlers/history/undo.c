@@ -8,7 +8,6 @@
 #include <sys/param.h>
 
 #include "daemon/api/audit.h"
-#include "daemon/api/rate_limit.h"
 #include "daemon/handlers/handlers.h"
 #include "daemon/recovery/backups.h"
 
@@ -112,10 +111,8 @@ void undo_finish(struct undo *u, int err)
 		err = request_fail(r, TALLY_ECORRUPT, "%s", u->incomplete.text);
 	if (!u->is_dry_run)
 		audit_undo(u, err);
-	if (u->revision) {
+	if (u->revision)
 		request_set_revision(r, u->revision);
-		rate_limit_charge_changes(r, u->changes);
-	}
 	if (err)
 		tally_buf_reset(&r->out);
 	request_finish(r, err ? err : reply_json(r));

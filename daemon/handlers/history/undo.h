@@ -39,7 +39,6 @@ struct undo {
 	struct repo_query query;          /* that selects the point */
 	struct past_backup backup, saved; /* the ID is "" if there is none */
 	uint64_t revision;                /* 0 if nothing has changed */
-	uint64_t changes;                 /* entries, if there is a revision */
 	struct tally_errmsg incomplete; /* "" unless blobs remain unreadable */
 
 	/* Private. */

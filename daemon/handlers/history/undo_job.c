@@ -1152,7 +1152,6 @@ static int run_undo(struct undo *u)
 		err = run_steps(&r);
 	if (err)
 		explain_failure(u, err);
-	u->changes = undo_changes(&r.preview.summary);
 	u->cmd.undo.points.len = u->cmd.undo.author.len = 0;
 	u->cmd.undo.ranges.len = 0;
 	cmd_result_fini(&r.unfinished);

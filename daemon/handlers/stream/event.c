@@ -151,9 +151,10 @@ int event_find_topic(struct request *r, uint64_t *from, struct query_topic *out)
 		    " does not exist yet; the newest is %" PRIu64
 		    ", so the topic may have been deleted",
 		    *from, out->end);
-	return err ? err
-		   : query_event_position(
-			 r->view.txn, &r->view.scope, r->args.path, out, from);
+	if (err || !*from || *from >= out->begin)
+		return err;
+	return query_event_position(
+	    r->view.txn, &r->view.scope, r->args.path, from);
 }
 
 static int on_topic(

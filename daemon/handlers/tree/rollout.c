@@ -116,6 +116,8 @@ int handle_rollout_report(
 		return request_fail(r, TALLY_EPERM,
 		    "a user's credential cannot take part in a staged rollout; "
 		    "omit --rollout and --canary, or give the mirror an API key");
+	if (r->client.has_credential)
+		report.good_at = 0;
 	rollout_copy_text(
 	    report.host, sizeof(report.host), tally_bytes_str(a->host));
 	rollout_copy_text(

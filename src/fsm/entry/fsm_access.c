@@ -72,11 +72,11 @@ static int access_check_entry(
 							     : want);
 }
 
-/* Check one component of a path in a past state, under its modes of that time
- * and those of the entry that has the same path now. Without a record it is
- * either missing or an implicit directory, which anyone may search and list. */
-static int access_check_past(struct store_txn *t, const struct query_scope *s,
-    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+/* Without a record, the component is either missing or an implicit directory,
+ * which anyone may search and list. */
+int query_access_past_component(struct store_txn *t,
+    const struct query_scope *s, const struct cmd_caller *caller,
+    struct tally_bytes path, unsigned want)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
 	const struct tally_bytes key =
@@ -102,9 +102,11 @@ static int access_past(struct store_txn *t, const struct query_scope *s,
 
 	for (size_t len = 0; !err && len < path.len; len++)
 		if (!len || path.p[len] == '/')
-			err = access_check_past(t, s, caller,
+			err = query_access_past_component(t, s, caller,
 			    tally_bytes(path.p, len), QUERY_SEARCH);
-	return err || !want ? err : access_check_past(t, s, caller, path, want);
+	return err || !want
+		   ? err
+		   : query_access_past_component(t, s, caller, path, want);
 }
 
 int query_access(struct store_txn *t, const struct query_scope *s,

@@ -256,11 +256,6 @@ static int rename_one(
 		    fsm_create_target_parents(c, op, (l.count + 1) * longer, r);
 	if (!err && !is_same)
 		err = rename_do(c, op, &l, r);
-	/* The rate limit charges for these, even if they were only listed. */
-	if (l.count >= CMD_TXN_MAX) {
-		r->number += l.count;
-		r->has_number = true;
-	}
 	tally_buf_fini(&l.paths);
 	return err;
 }

@@ -36,6 +36,10 @@ enum {
 	PARTS_MAX = 1 << 16,
 	TENANT_BYTES_MAX = 2 * UNDO_TREE_BYTES_MAX,
 	TOTAL_BYTES_MAX = 4 * UNDO_TREE_BYTES_MAX,
+	/* With a quota, the bytes are also limited to a multiple of it, plus
+	 * this for a batch of removals. */
+	QUOTA_FACTOR = 4,
+	QUOTA_EXTRA_BYTES = 16 << 20,
 	IDLE_MS = 15 * 60 * 1000,
 };
 
@@ -223,19 +227,25 @@ static int check_limits(struct fsm_ctx *c, const struct cmd *op,
 {
 	const uint64_t len = op->undo.tree.items.len,
 		       quota = c->tenant.max[QUOTA_BYTES];
+	/* Ordinary users leave half of their tenant's room. */
+	const unsigned divisor =
+	    c->caller.flags & CMD_CALLER_CHECK_MODES ? 2 : 1;
+	uint64_t bytes_max = TENANT_BYTES_MAX;
 	struct staging_usage n;
 	int err = staged_take(c->txn, c->tenant.id, &n);
 
 	if (err)
 		return err;
+	if (quota && quota < (bytes_max - QUOTA_EXTRA_BYTES) / QUOTA_FACTOR)
+		bytes_max = QUOTA_FACTOR * quota + QUOTA_EXTRA_BYTES;
 	if (tree->bytes + len > UNDO_TREE_BYTES_MAX || tree->parts >= PARTS_MAX)
 		return refuse_for(r, UNDO_TOO_LARGE);
-	if (n.bytes + len > TENANT_BYTES_MAX ||
+	if (n.bytes + len > bytes_max / divisor ||
 	    n.all_bytes + len > TOTAL_BYTES_MAX)
 		return refuse_for(r, UNDO_STAGING_FULL);
 	/* Only the first part adds a tree. */
-	if (!tree->parts &&
-	    (n.trees >= TREES_PER_TENANT_MAX || n.all_trees >= TREES_MAX))
+	if (!tree->parts && (n.trees >= TREES_PER_TENANT_MAX / divisor ||
+				n.all_trees >= TREES_MAX))
 		return refuse_for(r, UNDO_STAGING_FULL);
 	if (charge && quota && n.charge + charge > quota)
 		return refuse(r,

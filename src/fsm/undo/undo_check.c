@@ -76,6 +76,26 @@ static int check_read(
 		   : TALLY_EACCES;
 }
 
+/* Check that the caller could learn each name in a directory's path, apart from
+ * those in the request and in its prefix. */
+static int check_listed(
+    struct undo_plan *p, struct tally_bytes key, uint64_t revision)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	struct tally_bytes path = entry_key_path(key);
+	struct query_scope then = scope_of(key);
+	int err = 0;
+
+	then.past = undo_view(p, 0, key, revision);
+	while (!err && path.len && !tally_path_within(p->op.key, path) &&
+	       !is_above_prefix(p, path)) {
+		path.len = tally_path_parent(path);
+		err = query_access_past_component(
+		    p->txn, &then, caller, path, QUERY_READ);
+	}
+	return err;
+}
+
 int undo_may_see(
     struct undo_plan *p, const struct history_change *change, bool *out)
 {
@@ -101,6 +121,8 @@ int undo_may_see(
 	/* A name that the caller has not supplied needs a listing. */
 	if (!err && !tally_bytes_eq(change->path, p->op.key))
 		err = check_read(p, dir, revision - 1);
+	if (!err && !undo_is_by_caller(p, change))
+		err = check_listed(p, dir, revision - 1);
 	return granted(err, out);
 }
 

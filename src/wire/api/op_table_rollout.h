@@ -62,7 +62,7 @@ OP(rollout_report,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_OWN_BUCKET,
     .help = "report the state of a mirror",
     .details = "This needs only the right to read the prefix, "
-        "but a user's credential cannot give limit or canary. "
+        "but a user's credential cannot give limit or canary, and its good_at does not count. "
         "The verdict is none, proceed, wait, canary, paused or halted. "
         "The value of resumed increases whenever the rollout is resumed. "
         "During a halt, a mirror without a version may install the one named by good, "

@@ -60,3 +60,13 @@ uint64_t topic_count(struct tally_bytes lines)
 		n += lines.p[i] == '\n';
 	return n;
 }
+
+struct tally_bytes topic_jump_key(
+    uint8_t buf[TOPIC_JUMP_KEY_MAX], uint32_t tenant, struct tally_bytes topic)
+{
+	tally_assert(topic.len <= TOPIC_JUMP_KEY_MAX - 5);
+	buf[0] = TOPIC_JUMP_TAG;
+	put_be32(buf + 1, tenant);
+	memcpy(buf + 5, topic.p, topic.len);
+	return tally_bytes(buf, 5 + topic.len);
+}

@@ -7,10 +7,6 @@
  * are never reused, even if the topic is deleted and recreated. An event's
  * sequence number is the position of its end. A block holds the events of one
  * command and is named after its starting position.
- *
- * A restore raises all positions by a multiple of TOPIC_JUMP_UNIT, which no
- * topic can span, and the versions of the blocks by that factor. An earlier
- * position of an event therefore still identifies it.
  */
 #ifndef TALLY_WIRE_RECORD_TOPIC_H
 #define TALLY_WIRE_RECORD_TOPIC_H
@@ -24,7 +20,13 @@ enum {
 	TOPIC_PATH_MAX = 255 + 1 + TOPIC_BLOCK_NAME_LEN,
 };
 
-#define TOPIC_JUMP_UNIT (UINT64_C(1) << 40)
+/* The last restore or recovery has raised all positions of a topic. A record in
+ * STORE_USAGE has its le64 end before that, and the le64 rise. */
+enum {
+	TOPIC_JUMP_TAG = 'j',
+	TOPIC_JUMP_KEY_MAX = 1 + 4 + 255,
+	TOPIC_JUMP_LEN = 16,
+};
 
 struct topic {
 	uint64_t end;    /* position after the newest event */
@@ -38,6 +40,9 @@ struct tally_bytes topic_block(
     uint8_t buf[TOPIC_PATH_MAX], struct tally_bytes topic, uint64_t position);
 /* Extract the position from a block's path. Returns 0 or TALLY_ECORRUPT. */
 int topic_block_begin(struct tally_bytes path, uint64_t *out) TALLY_MUST_CHECK;
+/* Build in buf the key of that record for a topic. */
+struct tally_bytes topic_jump_key(
+    uint8_t buf[TOPIC_JUMP_KEY_MAX], uint32_t tenant, struct tally_bytes topic);
 /* Count the events in a block. */
 uint64_t topic_count(struct tally_bytes lines);
 

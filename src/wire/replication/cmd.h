@@ -339,12 +339,10 @@ struct cmd_result {
 	bool has_number;
 	bool succeeded;         /* TXN: compares matched; LOCK: granted */
 	struct tally_attr attr; /* for a removal, the last attributes */
-	/* BUMP: new value; EXPIRE: entries removed; RENAME: descendants, unless
-	 * they are few. */
-	int64_t number;
-	uint64_t usage;     /* TALLY_EQUOTA: current usage ... */
-	uint64_t limit;     /* ... the limit ... */
-	enum quota limited; /* ... and which quota it is */
+	int64_t number;         /* BUMP: new value; EXPIRE: entries removed */
+	uint64_t usage;         /* TALLY_EQUOTA: current usage ... */
+	uint64_t limit;         /* ... the limit ... */
+	enum quota limited;     /* ... and which quota it is */
 	/* Owned. GET: the value. TXN: encoded results. LOCK: le64 session and
 	 * inode number. If cmd_is_relative: the resolved key, and
 	 * with CMD_T_TARGET a NUL and the resolved target. */

@@ -264,6 +264,41 @@ START_TEST(staged_parts_count_against_the_quota)
 }
 END_TEST
 
+static int stage_removals(uint64_t id, uint64_t parts)
+{
+	while (items.len < 1 << 20)
+		stage_item_put(
+		    &items, tally_bytes_str("t/absent"), tally_bytes(NULL, 0));
+	return run(CMD_TREE_STAGE, id, parts);
+}
+
+START_TEST(staged_removals_are_bounded_by_the_quota)
+{
+	struct cmd limits = tfsm_op(CMD_LIMITS, "");
+	uint64_t parts = 0;
+	int err;
+
+	limits.limits.mask = 1 << QUOTA_BYTES;
+	limits.limits.max[QUOTA_BYTES] = 1 << 20;
+	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
+	while (!(err = stage_removals(ID, parts)))
+		ck_assert_uint_le(++parts, 20);
+	ck_assert_int_eq(err, UNDO_STAGING_FULL);
+}
+END_TEST
+
+START_TEST(users_leave_room_to_stage)
+{
+	uint64_t id = ID;
+
+	caller.flags = CMD_CALLER_CHECK_MODES;
+	while (!run(CMD_TREE_STAGE, id, 0))
+		ck_assert_uint_lt(id++, 100);
+	caller.flags = 0;
+	ck_assert_int_eq(run(CMD_TREE_STAGE, id, 0), 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {a_commit_needs_all_its_parts,
@@ -273,7 +308,9 @@ int main(void)
 	    the_header_has_a_fixed_encoding,
 	    a_file_that_a_user_cannot_change_is_replaced,
 	    an_excluded_path_is_applied_but_not_recorded,
-	    staged_parts_count_against_the_quota};
+	    staged_parts_count_against_the_quota,
+	    staged_removals_are_bounded_by_the_quota,
+	    users_leave_room_to_stage};
 
 	return RUN_TESTS_WITHIN("fsm_tree", on_open, on_close, tests);
 }
