@@ -62,7 +62,7 @@ test_each_quota_is_enforced_and_named() {
 	with_key "$key" expect_http 200 "$api2/events" -d '{"topic":"t","data":3}'
 	with_key "$key" expect_http 200 "$api2/limits"
 	jq -e '.usage.events_emitted == 3 and .usage.bytes_in_memory == 6 and .max_limits.events_emitted == 3
-		and .usage.bytes_on_disk < 350 and .max_limits.entries == 0' "$work/out" >/dev/null ||
+		and .usage.bytes_on_disk < 350 and .max_limits.entries == 16389' "$work/out" >/dev/null ||
 		fail "$(cat "$work/out")"
 	[ "$(root limits/get "{\"api_key\":\"$key\"}" | jq -S .max_limits)" = "$(jq -S .max_limits "$work/out")" ] ||
 		fail "limits/get reports different limits"
