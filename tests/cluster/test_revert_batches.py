@@ -183,6 +183,24 @@ def test_a_range_does_not_grow_when_its_edit_loses_an_end(sandbox, small, verb, 
     assert len(contents(small, "beside/")) == written and "--exact" in refusal
 
 
+@pytest.mark.parametrize("begin, scope", [
+    (["mv", "stage/conf", "app/conf"], "app"), (["append", "app/linked", "more"], "app"),
+    (["txn", '{"then":[{"op":"set","key":"a/y","value":""},{"op":"set","key":"app/y","value":""}]}'], "app"),
+    (["set", "/blobs/a", "new"], "/blobs/")])
+def test_each_listed_range_selects_only_its_edit(small, begin, scope):
+    """In a wider scope, the author's other work ends the edit, and so gives another range."""
+    write(small.api, {"stage/conf": "new", "app/linked": "old"})
+    small.tally("link", "app/linked", "a/linked", on_socket=True)
+    small.tally(*begin)
+    for value in "one", "two":
+        small.tally("set", "status", value)
+    write(small.api, {"theirs": "kept"})
+    small.tally("set", f"{scope.rstrip('/')}/last", "new")
+    listed = small.tally("history", scope).out.splitlines()[-1].split()[0]
+    small.tally("revert", listed, "--yes")
+    assert contents(small).items() >= {"status": "two", "theirs": "kept"}.items()
+
+
 @pytest.mark.root
 def test_a_user_fills_the_read_only_directory_that_an_earlier_batch_has_made(small):
     small.admit_all_users()

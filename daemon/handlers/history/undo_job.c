@@ -156,45 +156,18 @@ static int add_edit(struct run *r, struct edit_reader *found, int err,
 	return err;
 }
 
-/* Refuse a range that is no edit's, if a purge or an exclusion in the tenant
- * may have taken a part of its edit. It would now include others' changes. */
-static int check_never_edit(
-    struct run *r, uint32_t tenant, uint64_t first, uint64_t last)
+/* Select all revisions of a range that is no edit's. The client must confirm
+ * that, because it may mean an edit of which a purge has taken a part. */
+static int add_whole_range(struct run *r, uint64_t first, uint64_t last)
 {
-	struct history_window w;
-	struct history_gap gap;
-	struct tally_reader in;
-	const int err = history_window(r->txn, tenant, &w);
-
-	if (err)
-		return err;
-	in = tally_reader(w.gaps.p, w.gaps.len);
-	while (history_gap_take(&in, &gap))
-		if (gap.until >= first)
-			return tally_fail(r->msg, TALLY_EINVAL,
-			    "%" PRIu64 "-%" PRIu64
-			    " is not the range of an edit, perhaps because a part of the history was purged or excluded; "
-			    "take the present range from `tally history`, or add --author, or --exact to revert all these revisions",
-			    first, last);
-	return 0;
-}
-
-/* Select all revisions of a range that is no edit's. */
-static int add_whole_range(
-    struct run *r, uint32_t tenant, uint64_t first, uint64_t last)
-{
-	uint32_t each = 0;
-	int err = 0;
-
+	if (first < last && !r->cmd->undo.author.len)
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "%" PRIu64 "-%" PRIu64
+		    " is not the range of an edit, or no longer; "
+		    "take one from `tally history`, or add --author, or --exact to revert all these revisions",
+		    first, last);
 	add_range(r, first, last);
-	if (first == last || r->cmd->undo.author.len)
-		return 0;
-	if (r->cmd->tenant.len)
-		return check_never_edit(r, tenant, first, last);
-	while (!err &&
-	       !(err = history_tenant_next(r->txn, HISTORY_TAG_ACCOUNT, &each)))
-		err = check_never_edit(r, each, first, last);
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	return 0;
 }
 
 /* Select a range: if it is that of an edit, then only that edit. Either end may
@@ -216,7 +189,7 @@ static int resolve_range(
 		err = add_edit(r, &found,
 		    edit_find_range(r->txn, tenant, first, last, &found), 0, 0);
 	if (err == TALLY_ENOTFOUND)
-		err = add_whole_range(r, tenant, first, last);
+		err = add_whole_range(r, first, last);
 	if (!r->undo->selects_edits)
 		return err;
 	for (int i = 0;

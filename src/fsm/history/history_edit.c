@@ -903,27 +903,63 @@ int edit_find_latest(struct store_txn *t, const struct edit_scope *scope,
 	return err == TALLY_ENOTFOUND && latest.last ? check_whole(out) : err;
 }
 
+/* Find the edit with exactly this range in one scope. */
+static int find_range_in(struct edit_reader *r, const struct edit_scope *scope,
+    uint64_t first, uint64_t last)
+{
+	struct store_txn *t = r->txn;
+	int err;
+
+	edit_reader_fini(r);
+	edit_reader_init(r, t, scope, first - 1, last);
+	err = edit_reader_next(r);
+	return err || (r->edit.first == first && r->edit.last == last)
+		   ? err
+		   : TALLY_ENOTFOUND;
+}
+
+/* Likewise in each scope that has c, apart from those that also have seen. */
+static int find_range_above(struct edit_reader *r, uint32_t tenant,
+    const struct history_change *c, const struct history_change *seen,
+    uint64_t last)
+{
+	int err = TALLY_ENOTFOUND;
+
+	for (size_t len = 0; err == TALLY_ENOTFOUND && len <= c->path.len;
+	     len++) {
+		const struct edit_scope scope = {.tenant = tenant,
+		    .path = {c->path.p, len},
+		    .space = c->space};
+
+		if (len && len < c->path.len && c->path.p[len] != '/')
+			continue;
+		if (seen->space != c->space ||
+		    !tally_path_within(seen->path, scope.path))
+			err = find_range_in(r, &scope, c->id.revision, last);
+	}
+	return err;
+}
+
 int edit_find_range(struct store_txn *t, uint32_t tenant, uint64_t first,
     uint64_t last, struct edit_reader *out)
 {
-	struct edit_scope scope = {.tenant = tenant};
-	struct history_change c = {0};
-	int err = first_file(t, tenant, first, &c);
+	const struct edit_scope all = {.tenant = tenant};
+	struct history_change c, seen = {0};
+	struct history_id id = first_of(first);
+	int err;
 
+	edit_reader_init(out, t, &all, first - 1, last);
+	err = find_range_in(out, &all, first, last);
 	/* In a wider scope, other work of the author may have ended it. */
-	edit_reader_init(out, t, &scope, first - 1, last);
-	for (size_t len = 0; !err && len <= c.path.len; len++) {
-		if (len && len < c.path.len && c.path.p[len] != '/')
-			continue;
-		scope.path = tally_bytes(c.path.p, len);
-		scope.space = len ? c.space : 0;
-		edit_reader_fini(out);
-		edit_reader_init(out, t, &scope, first - 1, last);
-		err = edit_reader_next(out);
-		if (!err && out->edit.first == first && out->edit.last == last)
-			return 0;
+	for (unsigned n = 0; err == TALLY_ENOTFOUND && n < STEP_CHANGES; n++) {
+		err = history_change_seek(t, tenant, id, &c);
+		if (err || c.id.revision != first)
+			return err ? err : TALLY_ENOTFOUND;
+		err = find_range_above(out, tenant, &c, &seen, last);
+		seen = c;
+		id.number = c.id.number + 1;
 	}
-	return err ? err : TALLY_ENOTFOUND;
+	return err;
 }
 
 /* The client of a deletion can name any revision as its first batch. */

@@ -124,7 +124,8 @@ OP(revert,
         "These leave alone what others change meanwhile, and the same request continues them after an interruption. "
         "A path alone selects the latest edit there, "
         "if it followed ten quiet seconds or replaced the path as a whole. "
-        "A range from history selects that edit. Without yes, it only lists the changes. "
+        "A range from history selects that edit; any other needs exact or author. "
+        "Without yes, it only lists the changes. "
         "An entry that was changed again later is a conflict, which refuses the revert. "
         "A word that is a number or a range is a revision; write 4710/ for a path of that name.",
     .result = "{since_revision?, until_revision?, edits?: [string], "
