@@ -90,6 +90,11 @@ int query_access_past_component(struct store_txn *t,
 int query_access_listed(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     size_t named) TALLY_MUST_CHECK;
+/* Likewise for a purged or excluded path, which stands for both namespaces. Its
+ * earlier modes are unknown, so its directory must exist now. */
+int query_access_gap(struct store_txn *t, uint32_t tenant,
+    const struct cmd_caller *caller, struct tally_bytes path,
+    size_t named) TALLY_MUST_CHECK;
 /* Check that the caller could open an inode of the tenant, in any namespace,
  * with at least one of the rights in want. A removed file has the modes of
  * query_removal, and passes without them. */

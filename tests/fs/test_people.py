@@ -459,13 +459,15 @@ def test_user_cannot_stop_the_rollouts_of_others(small_host):
 def test_no_report_names_a_hidden_entry(small_host, mode):
     """Each feature that records a name gets one, and a user then reads all that needs none."""
     host = small_host()
-    host.shell("root", f"""mkdir -m {mode} keys/private blobs/private cache/private
+    host.shell("root", f"""mkdir -m {mode} keys/gone keys/private blobs/private cache/private
         for space in keys blobs cache; do mkdir $space/private/HIDDEN
             echo 1 >$space/private/HIDDEN/a; mv $space/private/HIDDEN/a $space/private/HIDDEN/b
         done""")
     for verb in "exclude", "purge":
-        host.node.tally("set", f"private/HIDDEN-{verb}", "1")
-        host.node.tally("history", verb, f"private/HIDDEN-{verb}", "--yes")
+        for path in f"private/HIDDEN-{verb}", f"private/HIDDEN/{verb}", f"gone/HIDDEN-{verb}":
+            host.node.tally("set", path, "1")
+            host.node.tally("history", verb, path, "--yes")
+    host.shell("root", "sync .; rm -r keys/gone")
     holder = host.spawn("root", "tally", "lock", "private/HIDDEN-lock", "--", "cat")
     assert converse(holder, "locked") == "locked"
     for prefix in "private/HIDDEN", "team":
@@ -480,9 +482,17 @@ def test_no_report_names_a_hidden_entry(small_host, mode):
     assert sum("team" in page for page in pages.values()) >= 3
     pages["mount"] = host.shell(ANN, """find . -name watch -prune -o -name ctl -prune -o \
         -type f -readable -print -exec cat {} + 2>&1 || :""").out
-    for command in "revert --since 1", "revert private/ --since 1", "revert 1-99 --exact", "diff 1":
+    for command in "revert --since 1", "revert private/ --since 1", "history", "diff 1":
         pages[command] = host.shell(ANN, f"tally {command} 2>&1 || :").out
     assert not [name for name, page in pages.items() if "HIDDEN" in page]
+
+
+def test_a_key_with_an_owner_undoes_its_change_below_a_hidden_name(small_host):
+    host = small_host()
+    host.shell("root", f"mkdir -m 711 keys/srv; install -d -o {ANN} keys/srv/shop")
+    key = "-k", host.sandbox.write("owner.key", host.node.create_key("--owner", ANN))
+    written = host.node.tally(*key, "--json", "set", "srv/shop/a", "1").json["revision"]
+    assert "1 removed" in host.node.tally(*key, "revert", written, "--yes").out
 
 
 def test_credential_cannot_lock_out_the_mount(small_host):

@@ -80,8 +80,10 @@ test_bytes_also_limit_the_entries() {
 	tally -t shop limits bytes=1M
 	refused 1 'of 32768 entries' load_empty_keys 40000
 	tally -t shop limits | grep -Eq '^entries +32768 +32768$' || fail "$(tally -t shop limits)"
-	tally -t shop limits entries=50000
+	tally -t shop limits cache=1M
 	load_empty_keys 40000
+	tally -t shop limits cache=0 entries=50000
+	load_empty_keys 45000
 }
 
 test_a_new_tenant_inherits_nothing() {

@@ -187,25 +187,22 @@ void pair_put_patch(
 /* Return the part of a gap that lies within the top, in *path. Its modes of the
  * past are unknown, so the current ones decide whether the client may
  * see it. */
-static int gap_access(const struct comparison *c, const struct side *now,
-    struct tally_bytes *path)
+static int gap_access(const struct comparison *c, struct store_txn *t,
+    uint32_t tenant, struct tally_bytes *path)
 {
-	int err;
-
 	if (tally_path_within(c->top, *path)) {
 		*path = c->top;
 		return 0;
 	}
-	if (!tally_path_within(*path, c->top))
+	if (!tally_path_within(*path, c->top) ||
+	    !tally_bytes_starts(*path, c->caller->prefix))
 		return TALLY_EACCES;
-	err = side_access_name(c, now, TALLY_SPACE_KEYS, *path);
-	return err ? err : side_access_name(c, now, TALLY_SPACE_BLOBS, *path);
+	return query_access_gap(t, tenant, c->caller, *path, c->top.len);
 }
 
 int compare_put_gaps(const struct comparison *c, struct store_txn *t,
     uint32_t tenant, uint64_t revision, struct json_writer *out)
 {
-	const struct side now = {.txn = t, .scope.tenant = tenant};
 	struct history_window w = {0};
 	struct tally_reader in;
 	struct history_gap g;
@@ -216,7 +213,7 @@ int compare_put_gaps(const struct comparison *c, struct store_txn *t,
 	while (!err && revision < w.last && history_gap_take(&in, &g)) {
 		if (g.until <= revision)
 			continue;
-		err = gap_access(c, &now, &g.path);
+		err = gap_access(c, t, tenant, &g.path);
 		if (err) {
 			err = err == TALLY_EACCES ? 0 : err;
 			continue;

@@ -27,8 +27,8 @@ static bool may_see(struct request *r, struct tally_bytes path)
 
 	if (!tally_bytes_starts(path, prefix))
 		return !path.len || tally_path_under(prefix, path);
-	return !query_access_listed(
-	    r->view.txn, &r->view.scope, &r->client.caller, path, 0);
+	return !query_access_gap(
+	    r->view.txn, r->view.scope.tenant, &r->client.caller, path, 0);
 }
 
 static void put_gaps(struct request *r, const struct history_window *w)

@@ -176,6 +176,8 @@ static int add_whole_range(struct run *r, uint64_t first, uint64_t last)
 static int resolve_range(
     struct run *r, uint32_t tenant, uint64_t first, uint64_t last)
 {
+	const struct edit_scope scope = {
+	    .tenant = tenant, .path = r->cmd->key, .space = undo_space(r->cmd)};
 	struct edit_reader found;
 	int err = TALLY_ENOTFOUND;
 
@@ -187,7 +189,7 @@ static int resolve_range(
 		return err;
 	if (first < last && r->undo->selects_edits)
 		err = add_edit(r, &found,
-		    edit_find_range(r->txn, tenant, first, last, &found), 0, 0);
+		    edit_find_range(r->txn, &scope, first, last, &found), 0, 0);
 	if (err == TALLY_ENOTFOUND)
 		err = add_whole_range(r, first, last);
 	if (!r->undo->selects_edits)

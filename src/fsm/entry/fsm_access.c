@@ -152,6 +152,28 @@ int query_access_listed(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+int query_access_gap(struct store_txn *t, uint32_t tenant,
+    const struct cmd_caller *caller, struct tally_bytes path, size_t named)
+{
+	static const enum tally_space spaces[] = {
+	    TALLY_SPACE_KEYS, TALLY_SPACE_BLOBS};
+	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
+	bool has_dir = false;
+
+	for (size_t i = 0; i < sizeof(spaces) / sizeof(*spaces); i++) {
+		const struct query_scope s = {
+		    .space = spaces[i], .tenant = tenant};
+		int err = query_access_listed(t, &s, caller, path, named);
+
+		if (!err)
+			err = query_access(t, &s, caller, dir, QUERY_READ);
+		if (err && err != TALLY_ENOTFOUND)
+			return err;
+		has_dir |= !err;
+	}
+	return has_dir ? 0 : TALLY_EACCES;
+}
+
 /* Check the modes that the file and its directories had at its removal. */
 static int access_removed(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, uint64_t ino, unsigned want)

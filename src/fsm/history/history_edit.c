@@ -940,16 +940,19 @@ static int find_range_above(struct edit_reader *r, uint32_t tenant,
 	return err;
 }
 
-int edit_find_range(struct store_txn *t, uint32_t tenant, uint64_t first,
-    uint64_t last, struct edit_reader *out)
+int edit_find_range(struct store_txn *t, const struct edit_scope *scope,
+    uint64_t first, uint64_t last, struct edit_reader *out)
 {
-	const struct edit_scope all = {.tenant = tenant};
+	const uint32_t tenant = scope->tenant;
 	struct history_change c, seen = {0};
 	struct history_id id = first_of(first);
 	int err;
 
-	edit_reader_init(out, t, &all, first - 1, last);
-	err = find_range_in(out, &all, first, last);
+	edit_reader_init(out, t, scope, first - 1, last);
+	err = find_range_in(out, scope, first, last);
+	if (err == TALLY_ENOTFOUND && (scope->path.len || scope->space))
+		err = find_range_in(
+		    out, &(struct edit_scope){.tenant = tenant}, first, last);
 	/* In a wider scope, other work of the author may have ended it. */
 	for (unsigned n = 0; err == TALLY_ENOTFOUND && n < STEP_CHANGES; n++) {
 		err = history_change_seek(t, tenant, id, &c);

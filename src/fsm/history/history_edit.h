@@ -84,9 +84,10 @@ int edit_rewind(struct store_txn *t, const struct edit_scope *scope,
 /* Find the edit in a scope that has ended last. */
 int edit_find_latest(struct store_txn *t, const struct edit_scope *scope,
     struct edit_reader *out) TALLY_MUST_CHECK;
-/* Find the edit that a listing of any path shows with this range. */
-int edit_find_range(struct store_txn *t, uint32_t tenant, uint64_t first,
-    uint64_t last, struct edit_reader *out) TALLY_MUST_CHECK;
+/* Find the edit that a listing of the scope, or of any path that its first
+ * revision has changed, shows with this range. */
+int edit_find_range(struct store_txn *t, const struct edit_scope *scope,
+    uint64_t first, uint64_t last, struct edit_reader *out) TALLY_MUST_CHECK;
 /* Find the piecewise save that includes a revision. */
 int edit_find_save(struct store_txn *t, uint32_t tenant, uint64_t revision,
     struct edit_reader *out) TALLY_MUST_CHECK;

@@ -220,7 +220,8 @@ uint64_t tenant_entries_limit(const struct fsm_tenant *t)
 {
 	if (t->max[QUOTA_ENTRIES] || !t->max[QUOTA_BYTES])
 		return t->max[QUOTA_ENTRIES];
-	return t->max[QUOTA_BYTES] / BYTES_PER_ENTRY + ENTRIES_EXTRA;
+	return t->max[QUOTA_BYTES] / BYTES_PER_ENTRY +
+	       t->max[QUOTA_CACHE] / BYTES_PER_ENTRY + ENTRIES_EXTRA;
 }
 
 /* The record is an attribute change of the root. Every revision needs one, or

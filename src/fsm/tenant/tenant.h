@@ -53,7 +53,7 @@ static inline int64_t tenant_identity(const struct fsm_tenant *t)
 }
 
 /* Return the limit on entries, or 0 for none. Unless it is set, it follows from
- * that on bytes, which omit the size of an entry's record. Pure. */
+ * those on bytes, which omit the size of an entry's record. Pure. */
 uint64_t tenant_entries_limit(const struct fsm_tenant *t);
 
 /* Report whether the tenant holds the daemon's own records. Pure. */

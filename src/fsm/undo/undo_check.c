@@ -96,6 +96,19 @@ static int check_listed(
 	return err;
 }
 
+/* Return true if the change has the request's API key and user. For a key with
+ * an owner, that user need not be the caller. */
+static bool is_by_client(
+    const struct undo_plan *p, const struct history_change *c)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+
+	return caller->key_id.len &&
+	       tally_bytes_eq(c->author.key_id, caller->key_id) &&
+	       history_claims_agree(
+		   &c->author, &(struct history_author){.node = caller->node});
+}
+
 int undo_may_see(
     struct undo_plan *p, const struct history_change *change, bool *out)
 {
@@ -121,7 +134,7 @@ int undo_may_see(
 	/* A name that the caller has not supplied needs a listing. */
 	if (!err && !tally_bytes_eq(change->path, p->op.key))
 		err = check_read(p, dir, revision - 1);
-	if (!err && !undo_is_by_caller(p, change))
+	if (!err && !undo_is_by_caller(p, change) && !is_by_client(p, change))
 		err = check_listed(p, dir, revision - 1);
 	return granted(err, out);
 }
@@ -141,21 +154,14 @@ bool undo_is_by_caller(
 int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out)
 {
 	const struct cmd_caller *caller = &p->op.caller;
-	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
-	struct query_scope s = p->scope;
-	int keys, blobs;
 
 	*out = tally_path_within(p->op.key, path);
 	if (*out || (!tally_bytes_starts(path, caller->prefix) &&
 			!is_above_prefix(p, path)))
 		return 0;
-	s.space = TALLY_SPACE_KEYS;
-	keys = query_access(p->txn, &s, caller, dir, QUERY_READ);
-	if (keys && keys != TALLY_ENOTFOUND)
-		return granted(keys, out);
-	s.space = TALLY_SPACE_BLOBS;
-	blobs = query_access(p->txn, &s, caller, dir, QUERY_READ);
-	return granted(blobs == TALLY_ENOTFOUND ? keys : blobs, out);
+	return granted(query_access_gap(p->txn, p->scope.tenant, caller, path,
+			   p->op.key.len),
+	    out);
 }
 
 /* --- temporary files */

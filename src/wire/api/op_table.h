@@ -870,7 +870,7 @@ OP(limits_get,
 SCHEMA(quota,
     ARG(bytes_on_disk, U64, 0, "bytes of keys, blobs and events")
     ARG(entries, U64, 0,
-        "entries of all kinds; 0 means 16,384 and one per 64 of bytes_on_disk")
+        "entries of all kinds; 0 means 16,384 and one per 64 of bytes_on_disk and bytes_in_memory")
     ARG(bytes_in_memory, U64, 0, "bytes in the cache")
     ARG(events_emitted, U64, 0, "events published in 24 hours")
     ARG(subscribers, U64, 0, "subscriptions on all nodes")

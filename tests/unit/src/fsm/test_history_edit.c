@@ -78,8 +78,9 @@ static const char *edits(const char *path)
 		RUN_MUST(len < sizeof(text) - sizeof(struct edit_name));
 		len += (size_t)snprintf(text + len, sizeof(text) - len, "%s ",
 		    edit_name(&r.edit).text);
-		ck_assert(!edit_find_range(
-		    t, scope.tenant, r.edit.first, r.edit.last, &found));
+		ck_assert(!edit_find_range(t,
+		    &(struct edit_scope){.tenant = scope.tenant}, r.edit.first,
+		    r.edit.last, &found));
 		edit_reader_fini(&found);
 		latest = r.edit.last > latest.last ? r.edit : latest;
 	}
