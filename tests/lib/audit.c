@@ -246,6 +246,9 @@ static const char *audit_holding(
 		a->counters[key.p[0]] += get_le64(value.p);
 		if (strchr("mot", key.p[0]))
 			a->rollout_counts += get_le64(value.p);
+	} else if (key.p[0] == 'j' && key.len > 5 && value.len == 16) {
+		if (!get_le64(value.p + 8))
+			return "the positions of a topic have not jumped";
 	} else {
 		return "a counter or a record of the chunk index is malformed";
 	}
