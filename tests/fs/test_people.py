@@ -468,6 +468,8 @@ def test_no_report_names_a_hidden_entry(small_host, mode):
             host.node.tally("set", path, "1")
             host.node.tally("history", verb, path, "--yes")
     host.shell("root", "sync .; rm -r keys/gone")
+    host.shell("root", "install -m 666 /dev/null keys/linked; ln keys/linked keys/private/HIDDEN")
+    host.shell(ANN, "echo 2 >>keys/linked")
     holder = host.spawn("root", "tally", "lock", "private/HIDDEN-lock", "--", "cat")
     assert converse(holder, "locked") == "locked"
     for prefix in "private/HIDDEN", "team":
@@ -482,7 +484,8 @@ def test_no_report_names_a_hidden_entry(small_host, mode):
     assert sum("team" in page for page in pages.values()) >= 3
     pages["mount"] = host.shell(ANN, """find . -name watch -prune -o -name ctl -prune -o \
         -type f -readable -print -exec cat {} + 2>&1 || :""").out
-    for command in "revert --since 1", "revert private/ --since 1", "history", "diff 1":
+    for command in ("revert --since 1", "revert private/ --since 1", "history", "diff 1",
+                    "revert --since 1 --skip-conflicts"):
         pages[command] = host.shell(ANN, f"tally {command} 2>&1 || :").out
     assert not [name for name, page in pages.items() if "HIDDEN" in page]
 

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "wire/record/api_key.h"
+#include "wire/record/topic.h"
 
 static const struct tally_bytes none = {NULL, 0};
 
@@ -239,6 +240,11 @@ static int purge_roots(struct fsm_ctx *c, int64_t *work)
 	return err;
 }
 
+static int purge_topic_jumps(struct fsm_ctx *c, int64_t *work)
+{
+	return purge_range(c, STORE_USAGE, TOPIC_JUMP_TAG, work);
+}
+
 /* The collector removes the files that no other tenant has. */
 static int purge_chunks(struct fsm_ctx *c, int64_t *work)
 {
@@ -339,6 +345,7 @@ static int (*const purge_steps[])(struct fsm_ctx *c, int64_t *work) = {
     purge_trees,
     remove_entries,
     purge_roots,
+    purge_topic_jumps,
     purge_chunks,
     purge_results,
     purge_api_keys,

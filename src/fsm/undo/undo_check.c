@@ -109,6 +109,16 @@ static bool is_by_client(
 		   &c->author, &(struct history_author){.node = caller->node});
 }
 
+/* Return true if the caller has made the change, and so knows its path. That
+ * does not follow for hard links, since a write changes all of a file's names.
+ */
+static bool has_named(const struct undo_plan *p, const struct history_change *c)
+{
+	if (c->image != HISTORY_ABSENT && c->before.links)
+		return false;
+	return undo_is_by_caller(p, c) || is_by_client(p, c);
+}
+
 int undo_may_see(
     struct undo_plan *p, const struct history_change *change, bool *out)
 {
@@ -134,7 +144,7 @@ int undo_may_see(
 	/* A name that the caller has not supplied needs a listing. */
 	if (!err && !tally_bytes_eq(change->path, p->op.key))
 		err = check_read(p, dir, revision - 1);
-	if (!err && !undo_is_by_caller(p, change) && !is_by_client(p, change))
+	if (!err && !has_named(p, change))
 		err = check_listed(p, dir, revision - 1);
 	return granted(err, out);
 }

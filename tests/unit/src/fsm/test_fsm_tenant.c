@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 
+#include "fsm/query.h"
 #include "wire/record/api_key.h"
 
 static struct tfsm f;
@@ -147,6 +148,28 @@ START_TEST(deletion_is_consistent_at_each_step_and_leaves_nothing)
 }
 END_TEST
 
+START_TEST(deletion_after_a_restore_leaves_no_jump_of_a_topic)
+{
+	struct cmd event = op_of("shop", CMD_PUBLISH, "topic");
+	struct query_scope scope = {.space = TALLY_SPACE_EVENTS};
+	struct store_txn *t;
+	uint64_t position = 1;
+
+	fill("shop");
+	scope.tenant = record_of("shop").id;
+	event.space = TALLY_SPACE_EVENTS;
+	event.value = tally_bytes_str("1\n");
+	ck_assert_int_eq(tfsm_run(&f, &event), 0);
+	ck_assert_int_eq(store_revision_jump_now(f.store), 0);
+	while (delete_one("shop", record_of("shop").created))
+		continue;
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	ck_assert(!query_event_position(t, &scope, event.key, &position));
+	store_abort(t);
+	ck_assert_uint_eq(position, 1);
+}
+END_TEST
+
 START_TEST(a_late_command_spares_a_new_tenant_of_the_name)
 {
 	uint64_t created;
@@ -262,6 +285,7 @@ int main(void)
 	const TTest *const tests[] = {only_created_tenants_can_be_written,
 	    the_record_matches_its_golden_file,
 	    deletion_is_consistent_at_each_step_and_leaves_nothing,
+	    deletion_after_a_restore_leaves_no_jump_of_a_topic,
 	    a_late_command_spares_a_new_tenant_of_the_name,
 	    ids_are_limited_and_reused,
 	    clearing_removes_a_directory_after_its_contents,
