@@ -240,6 +240,8 @@ static void ops_lock_acquire(
 	if (!err && !handle_is_writable(h)) /* otherwise open(2) has checked */
 		err = ops_check_writer(o, h->inode);
 	if (!err)
+		err = locks_check_share(o->fs->locks, &o->c, rq, false);
+	if (!err)
 		err = ops_lock_create(o, h, rq);
 	if (!err && ops_lock_ends_earlier(o->fs->locks, rq))
 		err = ops_lock_commit(o, h, rq);
@@ -314,6 +316,8 @@ static void ops_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
 	(void)id;
 	h = ops_begin_file(&o, req, fi);
 	err = ops_lock_describe_range(&o, h, fi, lock, &rq);
+	if (!err && lock->l_type == F_UNLCK)
+		err = locks_check_share(o.fs->locks, &o.c, &rq, true);
 	if (err || lock->l_type == F_UNLCK)
 		ops_lock_reply(&o, err ? err : ops_lock_unlock(&o, h, &rq));
 	else

@@ -5,6 +5,7 @@
 #include "fs/lock/lock_priv.h"
 
 #include <inttypes.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "base/thread.h"
@@ -266,6 +267,35 @@ static bool locks_await_contender(struct locks *l, const struct caller *c,
 }
 
 /* --- requests */
+
+int locks_check_share(struct locks *l, struct caller *c,
+    const struct lock_request *rq, bool is_unlock)
+{
+	bool adds_range = !is_unlock;
+	unsigned count = 0;
+
+	if (!rq->uid || rq->uid == geteuid())
+		return 0;
+	(void)pthread_mutex_lock(&l->mutex);
+	list_each(p, &l->held)
+	{
+		const struct lock_request *held = &held_of(p)->rq;
+
+		count += held->uid == rq->uid;
+		adds_range |= held_same_owner(held, rq) &&
+			      held->start < rq->start && held->end > rq->end;
+	}
+	list_each(p, &l->waits)
+	{
+		count += list_of(p, struct lock_wait, link)->rq.uid == rq->uid;
+	}
+	(void)pthread_mutex_unlock(&l->mutex);
+	if (!adds_range || count < LOCKS_USER_MAX)
+		return 0;
+	return tally_fail(&c->msg, TALLY_ENOLOCK,
+	    "user %" PRIu32 " has %d locks on this mount; release some first",
+	    rq->uid, LOCKS_USER_MAX);
+}
 
 /* A revoked session blocks others until its holders have let go. */
 static void locks_close_lost_session(struct locks *l)

@@ -33,7 +33,8 @@ enum {
 	LOCKS_LEASE_S = 15,
 	LOCKS_LEASE_MIN_S = 2,
 	LOCKS_LEASE_MAX_S = 300,
-	LOCKS_QUEUED = 1, /* returned by locks_set() */
+	LOCKS_USER_MAX = 2048, /* half of what a session can hold */
+	LOCKS_QUEUED = 1,      /* returned by locks_set() */
 };
 
 struct locks;
@@ -95,6 +96,10 @@ bool locks_fence_in_doubt(struct locks *l, const struct caller *c);
 /* --- locking */
 
 uint64_t locks_next_id(struct locks *l);
+/* Return TALLY_ENOLOCK if rq could add a range, and its user already holds or
+ * awaits LOCKS_USER_MAX. Root and the mount's own user have no such limit. */
+int locks_check_share(struct locks *l, struct caller *c,
+    const struct lock_request *rq, bool is_unlock) TALLY_MUST_CHECK;
 /* Acquire a lock. On a conflict, returns TALLY_ELOCKED if waiter is NULL.
  * Otherwise returns LOCKS_QUEUED and calls waiter->done exactly once, from any
  * thread and possibly before returning. Other errors are TALLY_EDEADLOCK,

@@ -498,6 +498,32 @@ def test_a_key_with_an_owner_undoes_its_change_below_a_hidden_name(small_host):
     assert "1 removed" in host.node.tally(*key, "revert", written, "--yes").out
 
 
+@pytest.mark.parametrize("operation", ["LOCK_EX", "LOCK_UN"])
+def test_user_cannot_take_all_locks_of_the_mount(small_host, operation):
+    """An unlock in the middle of a range also adds a lock."""
+    host = small_host()
+    greedy = host.spawn(ANN, sys.executable, "-Sc", f"""if True:
+        import errno, fcntl
+        held = [open("{host.mount}/keys/team/%d" % n, "w") for n in range(42)]
+        for f in held if "{operation}" == "LOCK_UN" else ():
+            fcntl.lockf(f, fcntl.LOCK_EX)
+        try:
+            for n in range(4200):
+                fcntl.lockf(held[n % 42], fcntl.{operation}, 1, 2 * n + 1)
+        except OSError as e:
+            refusal = errno.errorcode[e.errno]
+        input()
+        print(refusal, flush=True)
+        input()
+        fcntl.lockf(held[0], fcntl.LOCK_UN)
+        fcntl.lockf(held[0], fcntl.LOCK_EX)
+        print("locked", flush=True)""")
+    assert converse(greedy, "") == "ENOLCK"
+    for user in "root", BOB:
+        host.shell(user, f"flock -n keys/team/{user} true")
+    assert converse(greedy, "") == "locked"
+
+
 def test_credential_cannot_lock_out_the_mount(small_host):
     host = small_host()
     credential = host.credential(ANN)
