@@ -182,7 +182,7 @@ int query_removal(struct store_txn *t, const struct query_scope *s,
     uint64_t ino, struct fsm_change *out)
 {
 	uint8_t buf[REMOVED_KEY_LEN];
-	struct tally_bytes key, value;
+	struct tally_bytes key, value = {0};
 	int err = store_get(t, STORE_USAGE, removed_key(buf, ino), &key);
 
 	if (!err && key.len != FSM_CHANGE_KEY_LEN)

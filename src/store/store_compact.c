@@ -196,7 +196,7 @@ static int copy_record(struct compaction *c, struct store_txn *from,
 	const struct tally_bytes key = rd_bytes(keys, rd_le16(keys));
 	const MDB_dbi dbi = env_dbi(c->copy, db);
 	MDB_val k = store_val(key), v;
-	struct tally_bytes now, was;
+	struct tally_bytes now, was = {0};
 	int rc = get_raw(from->txn, env_dbi(from->env, db), db, key, &now);
 
 	if (!rc)

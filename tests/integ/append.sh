@@ -28,8 +28,8 @@ grow() {
 		{ le32 "$size" && le32 ${#text} && printf %s "$text"; } >body
 		printf %s "$text" >>expected
 		post "blob/patch?hash=$base&size=$((size + ${#text}))" |
-			jq -r '.hash | ascii_upcase' | basenc -d --base16 >hash
-		mv hash body
+			jq -r '.hash | ascii_upcase' | basenc -d --base16 >digest
+		mv digest body
 		post "blob/commit?key=log&size=$((size + ${#text}))" >/dev/null
 	done
 }

@@ -48,6 +48,7 @@ query "[.items[].spec.ports[]?.targetPort] - [$container.ports[].name] == []"
 service=$(query .items[0].spec.serviceName)
 query ".items[] | select(.metadata.name == \"$service\") | .spec |
 	.clusterIP == \"None\" and .publishNotReadyAddresses"
+# shellcheck disable=SC2016 # these are jq's variables
 query '.items[0] as $set | $set.spec.volumeClaimTemplates[0] as $claim | .items[-1] |
 	.metadata.name == "\($claim.metadata.name)-\($set.metadata.name)-0" and .spec == $claim.spec'
 

@@ -484,8 +484,9 @@ static int fail_revert(struct cli *c, int err, const char *message)
 	char *command, *complete, *text;
 	int status;
 
-	if (!start++)
+	if (!start)
 		return cli_fail(c, c->subject, err, message);
+	start++;
 	command = tally_memdup(start, (size_t)(end - start));
 	complete = cli_undo_command(c, command);
 	text = tally_format(

@@ -58,7 +58,6 @@ static size_t batch_start(const struct apply *a, size_t end)
 static int send_batch(const struct apply *a, size_t start, size_t end,
     const struct apply_batches *done, uint64_t history_bytes)
 {
-	const bool is_preview = !done;
 	struct cli *c = a->cli;
 	struct tally_buf body = tally_buf(SIZE_MAX);
 	int err;
@@ -75,7 +74,7 @@ static int send_batch(const struct apply *a, size_t start, size_t end,
 	cli_put_space(c, a->space);
 	call_put_text(&c->call, "prefix", a->prefix);
 	call_put_text(&c->call, "step", "remove");
-	if (is_preview) {
+	if (!done) {
 		call_put_text(&c->call, "dry_run", "true");
 		call_put_number(&c->call, "history_bytes", history_bytes);
 	} else if (done->first) {
@@ -84,7 +83,7 @@ static int send_batch(const struct apply *a, size_t start, size_t end,
 	err = cli_request(
 	    c, &(struct tally_request){.body = tally_buf_bytes(&body),
 		   .idempotency = cli_random_id(c),
-		   .is_preparatory = is_preview,
+		   .is_preparatory = !done,
 		   .fence = cli_getenv("TALLY_FENCE"),
 		   .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : DEADLINE_MS});
 	tally_buf_fini(&body);

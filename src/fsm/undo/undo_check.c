@@ -110,8 +110,7 @@ static bool is_by_client(
 }
 
 /* Return true if the caller has made the change, and so knows its path. That
- * does not follow for hard links, since a write changes all of a file's names.
- */
+ * does not follow for hard links, since a write changes each name of a file. */
 static bool has_named(const struct undo_plan *p, const struct history_change *c)
 {
 	if (c->image != HISTORY_ABSENT && c->before.links)
