@@ -205,8 +205,8 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 	case UNDO_HIDDEN:
 		return tally_fail(msg, TALLY_EACCES,
 		    "permission denied: "
-		    "the selection has also changed entries that you may not read; "
-		    "ask their owner or root, or revert the rest with a path and --skip-conflicts");
+		    "the selection has also changed entries that you may not read or list; "
+		    "name their path, ask their owner or root, or revert the rest with a path and --skip-conflicts");
 	case UNDO_TOO_LARGE:
 		return tally_fail(msg, TALLY_ETOOBIG,
 		    "the selection exceeds the limits (%d changes; 192 MiB in one step); "

@@ -268,33 +268,40 @@ static bool locks_await_contender(struct locks *l, const struct caller *c,
 
 /* --- requests */
 
+static bool is_ordinary_user(const struct lock_request *rq, uid_t owner)
+{
+	return rq->uid && rq->uid != owner;
+}
+
 int locks_check_share(struct locks *l, struct caller *c,
     const struct lock_request *rq, bool is_unlock)
 {
+	const uid_t owner = geteuid();
 	bool adds_range = !is_unlock;
 	unsigned count = 0;
 
-	if (!rq->uid || rq->uid == geteuid())
+	if (!is_ordinary_user(rq, owner))
 		return 0;
 	(void)pthread_mutex_lock(&l->mutex);
 	list_each(p, &l->held)
 	{
 		const struct lock_request *held = &held_of(p)->rq;
 
-		count += held->uid == rq->uid;
+		count += is_ordinary_user(held, owner);
 		adds_range |= held_same_owner(held, rq) &&
 			      held->start < rq->start && held->end > rq->end;
 	}
 	list_each(p, &l->waits)
 	{
-		count += list_of(p, struct lock_wait, link)->rq.uid == rq->uid;
+		count += is_ordinary_user(
+		    &list_of(p, struct lock_wait, link)->rq, owner);
 	}
 	(void)pthread_mutex_unlock(&l->mutex);
 	if (!adds_range || count < LOCKS_USER_MAX)
 		return 0;
 	return tally_fail(&c->msg, TALLY_ENOLOCK,
-	    "user %" PRIu32 " has %d locks on this mount; release some first",
-	    rq->uid, LOCKS_USER_MAX);
+	    "ordinary users have %d locks on this mount; release some first",
+	    LOCKS_USER_MAX);
 }
 
 /* A revoked session blocks others until its holders have let go. */

@@ -485,21 +485,30 @@ def test_no_report_names_a_hidden_entry(small_host, mode):
     pages["mount"] = host.shell(ANN, """find . -name watch -prune -o -name ctl -prune -o \
         -type f -readable -print -exec cat {} + 2>&1 || :""").out
     for command in ("revert --since 1", "revert private/ --since 1", "history", "diff 1",
-                    "revert --since 1 --skip-conflicts"):
+                    "revert --since 1 --skip-conflicts", "revert 1-99 --exact"):
         pages[command] = host.shell(ANN, f"tally {command} 2>&1 || :").out
     assert not [name for name, page in pages.items() if "HIDDEN" in page]
 
 
-def test_a_key_with_an_owner_undoes_its_change_below_a_hidden_name(small_host):
+@pytest.mark.parametrize("client", ["user", "key"])
+def test_own_change_below_a_hidden_name_is_undone_by_its_path(small_host, client):
     host = small_host()
     host.shell("root", f"mkdir -m 711 keys/srv; install -d -o {ANN} keys/srv/shop")
-    key = "-k", host.sandbox.write("owner.key", host.node.create_key("--owner", ANN))
-    written = host.node.tally(*key, "--json", "set", "srv/shop/a", "1").json["revision"]
-    assert "1 removed" in host.node.tally(*key, "revert", written, "--yes").out
+    key = host.sandbox.write("owner.key", host.node.create_key("--owner", ANN))
+
+    def tally(arguments):
+        if client == "user":
+            return host.shell(ANN, f"tally {arguments} 2>&1 || :").out
+        return host.shell("root", f"tally -k {key} {arguments} 2>&1 || :").out
+
+    written = json.loads(tally("--json set srv/shop/a 1"))["revision"]
+    for selection in written, f"--since {int(written) - 1}":
+        assert "name their path" in tally(f"revert {selection} --yes")
+    assert "1 removed" in tally(f"revert {written} srv/shop --yes")
 
 
 @pytest.mark.parametrize("operation", ["LOCK_EX", "LOCK_UN"])
-def test_user_cannot_take_all_locks_of_the_mount(small_host, operation):
+def test_users_cannot_take_all_locks_of_the_mount(small_host, operation):
     """An unlock in the middle of a range also adds a lock."""
     host = small_host()
     greedy = host.spawn(ANN, sys.executable, "-Sc", f"""if True:
@@ -519,9 +528,10 @@ def test_user_cannot_take_all_locks_of_the_mount(small_host, operation):
         fcntl.lockf(held[0], fcntl.LOCK_EX)
         print("locked", flush=True)""")
     assert converse(greedy, "") == "ENOLCK"
-    for user in "root", BOB:
-        host.shell(user, f"flock -n keys/team/{user} true")
+    assert "No locks" in host.shell(BOB, "flock -n keys/team/bob true 2>&1 || :").out
+    host.shell("root", "flock -n keys/team/root true")
     assert converse(greedy, "") == "locked"
+    host.shell(BOB, "flock -n keys/team/bob true")
 
 
 def test_credential_cannot_lock_out_the_mount(small_host):

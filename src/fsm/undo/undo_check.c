@@ -96,28 +96,6 @@ static int check_listed(
 	return err;
 }
 
-/* Return true if the change has the request's API key and user. For a key with
- * an owner, that user need not be the caller. */
-static bool is_by_client(
-    const struct undo_plan *p, const struct history_change *c)
-{
-	const struct cmd_caller *caller = &p->op.caller;
-
-	return caller->key_id.len &&
-	       tally_bytes_eq(c->author.key_id, caller->key_id) &&
-	       history_claims_agree(
-		   &c->author, &(struct history_author){.node = caller->node});
-}
-
-/* Return true if the caller has made the change, and so knows its path. That
- * does not follow for hard links, since a write changes each name of a file. */
-static bool has_named(const struct undo_plan *p, const struct history_change *c)
-{
-	if (c->image != HISTORY_ABSENT && c->before.links)
-		return false;
-	return undo_is_by_caller(p, c) || is_by_client(p, c);
-}
-
 int undo_may_see(
     struct undo_plan *p, const struct history_change *change, bool *out)
 {
@@ -143,7 +121,7 @@ int undo_may_see(
 	/* A name that the caller has not supplied needs a listing. */
 	if (!err && !tally_bytes_eq(change->path, p->op.key))
 		err = check_read(p, dir, revision - 1);
-	if (!err && !has_named(p, change))
+	if (!err)
 		err = check_listed(p, dir, revision - 1);
 	return granted(err, out);
 }

@@ -204,6 +204,19 @@ static int check_transient(
 	return *out || err == TALLY_ERANGE ? 0 : err;
 }
 
+/* Return true if the change has the request's API key and user. For a key with
+ * an owner, that user need not be the caller. */
+static bool is_by_client(
+    const struct undo_plan *p, const struct history_change *c)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+
+	return caller->key_id.len &&
+	       tally_bytes_eq(c->author.key_id, caller->key_id) &&
+	       history_claims_agree(
+		   &c->author, &(struct history_author){.node = caller->node});
+}
+
 /* Return true if a revert may pass over a change that its caller cannot see. */
 static bool may_omit(const struct undo_plan *p, const struct history_change *c)
 {
@@ -217,7 +230,8 @@ static bool may_omit(const struct undo_plan *p, const struct history_change *c)
 	    c->id.revision <= p->hidden_until)
 		return true;
 	/* A user who has removed a private file expects it to return. */
-	return op->undo.policy == UNDO_SKIP || !undo_is_by_caller(p, c);
+	return op->undo.policy == UNDO_SKIP ||
+	       !(undo_is_by_caller(p, c) || is_by_client(p, c));
 }
 
 static int on_revert_change(struct selection *s, const struct history_change *c)
