@@ -595,25 +595,28 @@ class Modes:
             assert observe(cached) == observe(uncached), cached
 
     def check_feed(self, feed):
-        """Return the number of paths in it."""
-        with feed:
-            paths = read_feed(feed, self.revisions[-1])
+        """Read it up to the last change. Return the number of paths."""
+        paths = read_feed(feed, self.revisions[-1])
         assert not [(at, path) for at, path in paths if path not in self.allowed[at]]
         return len(paths)
 
     def run(self, open_feed):
-        feed = open_feed("early=1")
+        feed, reported = open_feed("early=1"), 0
         for step in range(1, STEPS // 5 + 1):
             self.change()
             if self.random.random() < 0.7:
                 self.compare()
                 if self.random.random() < 0.2:
                     self.open_directory()
+            if step % 10 == 0:  # the node disconnects a client that does not read
+                reported += self.check_feed(feed)
             if step % 50 == 0:
                 since = self.random.choice(self.revisions)
-                self.check_feed(open_feed(f"{self.random.choice(('early', 'departures'))}=1"
-                                          f"&from={since}"))
-        assert self.check_feed(feed) > STEPS // 100
+                kind = self.random.choice(("early", "departures"))
+                with open_feed(f"{kind}=1&from={since}") as resumed:
+                    self.check_feed(resumed)
+        with feed:
+            assert reported + self.check_feed(feed) > STEPS // 100
         self.close_directories(keep=0)
         os.close(self.sync_fd)
 
