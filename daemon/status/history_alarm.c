@@ -124,9 +124,8 @@ static void raise_alarm(
 	const bool has_both = f->changes_ns && f->blobs_ns;
 	char changes[32], blobs[32];
 
-	/* Round up, so that the times shown can be read. */
-	tally_clock_rfc3339(f->changes_ns + NS_PER_MS - 1, changes);
-	tally_clock_rfc3339(f->blobs_ns + NS_PER_MS - 1, blobs);
+	tally_clock_rfc3339(history_reach_ns(f->changes_ns), changes);
+	tally_clock_rfc3339(history_reach_ns(f->blobs_ns), blobs);
 	alarm_raise(ALARM_HISTORY_WINDOW,
 	    "undo%s reaches back only to %s%s%s instead of %s, because the history has used up its %s",
 	    f->changes_ns ? "" : " of blobs", f->changes_ns ? changes : blobs,

@@ -11,6 +11,7 @@
 #include "daemon/status/copies.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
+#include "fsm/history/history_usage.h"
 #include "wire/record/blob.h"
 
 /* --- Fields of both /status and /cluster */
@@ -105,10 +106,12 @@ static void put_storage(struct json_writer *w, const struct status *s)
 	json_u64(w, "oldest_s", s->history_oldest_s);
 	if (history_is_young(
 		&s->history, s->history.cut_ns, cluster_clock_ns()))
-		json_time(w, "changes_since", s->history.cut_ns);
+		json_time(
+		    w, "changes_since", history_reach_ns(s->history.cut_ns));
 	if (history_is_young(
 		&s->history, s->history.shed_ns, cluster_clock_ns()))
-		json_time(w, "blobs_since", s->history.shed_ns);
+		json_time(
+		    w, "blobs_since", history_reach_ns(s->history.shed_ns));
 	json_end(w);
 	json_object(w, "disk");
 	json_u64(w, "free_bytes", s->node.disk_free);

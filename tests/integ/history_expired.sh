@@ -70,6 +70,12 @@ test_each_remedy_clears_the_alarm() {
 	# One version of this blob leaves the budget half empty.
 	for _ in 1 2 3; do head -c 600K /dev/urandom | tally blob put builds/a; done
 	wait_for names_largest builds
+	expect_status 0 remote user status --json
+	for reach in $(grep -oE '[0-9T:.-]+Z instead' out | cut -d ' ' -f 1) \
+		"$(jq -r .history.blobs_since out)" "$(tally history status --json | jq -r .blobs_since)"; do
+		tally revert /blobs/builds --since "$reach" >out 2>&1 ||
+			grep -q 'no change that' out || fail "$(cat out)"
+	done
 	expect_status 1 remote admin doctor
 	follow 'history limits'
 	lacks_alarm history_window

@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/util/cluster_clock.h"
-#include "fsm/history/history.h"
+#include "fsm/history/history_usage.h"
 #include "wire/api/units.h"
 
 enum {
@@ -100,9 +100,9 @@ int handle_history_status(struct request *r)
 	json_u64(out, "max_bytes", w.state.max_bytes);
 	if (a->cause == HISTORY_BY_BYTES && a->floor == w.first &&
 	    history_is_young(&w.state, a->floor_ns, cluster_clock_ns()))
-		json_time(out, "changes_since", a->floor_ns);
+		json_time(out, "changes_since", history_reach_ns(a->floor_ns));
 	if (history_is_young(&w.state, a->shed_ns, cluster_clock_ns()))
-		json_time(out, "blobs_since", a->shed_ns);
+		json_time(out, "blobs_since", history_reach_ns(a->shed_ns));
 	if (a->omitted_revision > w.first)
 		json_u64(out, "omitted_revision", a->omitted_revision);
 	put_gaps(r, &w);

@@ -62,6 +62,12 @@ bool history_is_short(const struct history_state *s, int64_t now_ns,
 	return cut_ns || shed_ns;
 }
 
+int64_t history_reach_ns(int64_t lost_ns)
+{
+	/* Listings round a change's time up to a millisecond. */
+	return ((lost_ns + NS_PER_MS - 1) / NS_PER_S + 1) * NS_PER_S;
+}
+
 /* --- the largest path */
 
 struct survey {

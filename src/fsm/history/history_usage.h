@@ -21,6 +21,9 @@ struct history_shortfall {
  * period. Always sets *out. Pure. */
 bool history_is_short(const struct history_state *s, int64_t now_ns,
     struct history_shortfall *out);
+/* Return the time to show for a history that has lost something at lost_ns: the
+ * next whole second. A revert since the time of the loss would include it. */
+int64_t history_reach_ns(int64_t lost_ns);
 
 /* A path with everything below it, among both keys and blobs. */
 struct history_usage {
