@@ -20,7 +20,7 @@ import re
 TYPES = {name: kind for kind, names in {
     "boolean": """confined copying dry_run encrypted granted ignored_owners implicit incremental
         is_leader joining more ok private ready succeeded success truncated""",
-    "bytes": "data key path prefix target value",
+    "bytes": "data key key_name path prefix target value",
     "integer": """added burst bytes changed chunks consecutive_failures copy_percent
         corrupt_chunks create_revision damaged deleted disconnected_sessions done entries
         entries_done entries_total errors events expired failures failures_tolerated first format
@@ -29,7 +29,7 @@ TYPES = {name: kind for kind, names in {
         tid total ttl uid version writes api_keys_not_restored bytes_after bytes_before bytes_written
         log_bytes_after log_bytes_before changes_kept healthy_voters raw_length voters""",
     "string": """action address alias allow client cluster_id code compression counters created
-        data_hash emitted_at end entity error expires fence hash holder id key_id key_name kind
+        data_hash emitted_at end entity error expires fence hash holder id key_id kind
         label last_used leader leader_name limiting_factor listener location message mode name
         node-badge-id node_id operation owner parent reason revoked role
         seen self service session severity source space start state state_hash status step tenant

@@ -36,7 +36,6 @@ test_roles() {
 	with_key "$ro" expect_http 403 "$api/set" -d '{"key":"app/k","value":"5"}'
 	expect_status 1 tally key create --role king x
 	expect_status 1 tally key create --ttl 99999999999 x
-	expect_status 1 tally key create "$(printf 'not UTF-8: \377')"
 }
 
 test_the_key_determines_the_tenant() {

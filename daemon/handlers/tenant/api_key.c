@@ -177,7 +177,7 @@ static int check_rights(struct request *r, const struct apikey_record *k)
 
 int handle_key_create(struct request *r, const struct key_create_args *a)
 {
-	struct apikey_record record = {.name = tally_bytes_str(a->key_name),
+	struct apikey_record record = {.name = a->key_name,
 	    .role = a->has_role ? APIKEY_READONLY + a->role : APIKEY_READWRITE,
 	    .tenant = a->has_tenant ? a->tenant : r->client.tenant,
 	    .prefix = a->prefix,

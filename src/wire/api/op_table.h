@@ -724,7 +724,7 @@ OP(load,
 #define SECTION "API keys and tenants"
 
 OP(key_create,
-    ARG(key_name, TEXT, ARG_OPERAND, "a description of the key", .min = 1,
+    ARG(key_name, BYTES, ARG_OPERAND, "a description of the key", .min = 1,
         .max = APIKEY_NAME_MAX)
     ARG(role, ENUM, 0, "the key's role (default readwrite)",
         .choices = "readonly|readwrite|admin")
