@@ -107,6 +107,7 @@ def test_recipes_survive_the_loss_of_the_leader(sandbox, uid):
     leader.tally("mkdir", "team")
     leader.tally("set", "team/stock", "-", input=f"{STOCK}\n")
     if uid:
+        hosts.mounts[survivor].catch_up()  # or chown could miss the new entries
         run("chown", "-R", uid, hosts.out, hosts.mounts[survivor].path / "keys")
     for mount in hosts.mounts.values():
         mount.catch_up()
