@@ -47,6 +47,10 @@ names_largest() {
 	remote admin status --json | grep -q "$1.* uses the most, about"
 }
 
+alarm_mentions_blobs() {
+	remote user status --json >out && grep -qE '(of|for) blobs' out
+}
+
 test_each_remedy_clears_the_alarm() {
 	start alarm
 	tally -t shop set app/host good
@@ -68,13 +72,15 @@ test_each_remedy_clears_the_alarm() {
 	tally -t shop revert app/host --yes
 
 	# One version of this blob leaves the budget half empty.
-	for _ in 1 2 3; do head -c 600K /dev/urandom | tally blob put builds/a; done
+	for _ in 1 2; do head -c 600K /dev/urandom | tally blob put builds/a; done
+	sleep 1.1 # the reach of the history is given in whole seconds
+	head -c 600K /dev/urandom | tally blob put builds/a
 	wait_for names_largest builds
-	expect_status 0 remote user status --json
+	wait_for alarm_mentions_blobs
 	for reach in $(grep -oE '[0-9T:.-]+Z instead' out | cut -d ' ' -f 1) \
 		"$(jq -r .history.blobs_since out)" "$(tally history status --json | jq -r .blobs_since)"; do
-		tally revert /blobs/builds --since "$reach" >out 2>&1 ||
-			grep -q 'no change that' out || fail "$(cat out)"
+		not tally revert /blobs/builds --since "$reach" >out 2>&1
+		expect_match 'would revert: 0 added, 1 changed'
 	done
 	expect_status 1 remote admin doctor
 	follow 'history limits'
