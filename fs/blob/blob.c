@@ -176,8 +176,9 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 				     attr_generation(&new->attr) ==
 					 attr_generation(&b->base->attr));
 	if (is_in_place && new->attr.size < b->base->attr.size)
-		pages_shrink(
-		    n, &b->pages, pending_of_base(fs, b), new->attr.size);
+		pages_shrink(n, &b->pages,
+		    b->is_ahead_of_base ? NULL : pending_of_base(fs, b),
+		    new->attr.size);
 	blob_set_base(n, new, differs);
 	if (differs && looks_same && is_in_place) /* as by rsync --inplace */
 		pages_drop(n, &b->pages);

@@ -286,6 +286,15 @@ def test_sendfile_sees_a_truncation_through_a_later_descriptor(here, open_earlie
         assert send(earlier, 99, 0) == b""
 
 
+def test_an_earlier_reader_does_not_send_what_a_closed_descriptor_has_cut_off(here, there, name):
+    with opened(f"{here}/{name}", os.O_RDONLY) as reader:
+        put(f"{there}/{name}", b"base")
+        os.fsync(reader)
+        assert os.lseek(reader, 0, os.SEEK_END) == 4
+        put(f"{here}/{name}", b"")
+        assert send(reader, 99, 0) == b""
+
+
 def test_a_file_has_shrunk_and_grown_since_its_pages_were_read(here, there, name):
     with opened(f"{here}/{name}", os.O_RDWR) as fd, opened(f"{here}/{name}", os.O_RDONLY) as reader:
         os.read(reader, 1)
