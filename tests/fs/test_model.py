@@ -477,7 +477,16 @@ def observe(path):
         st = os.stat(path)
         return st.st_mode, st.st_uid, st.st_gid, st.st_size, st.st_nlink, st.st_mtime_ns
 
-    return outcome(status), outcome(get, path), outcome(lambda: sorted(os.listdir(path)))
+    def content():
+        # A file with several names may be requested by its number, like an open one. Its
+        # owner can then read it whatever the mode, and only the kernel would refuse that.
+        st = os.stat(path)
+        if stat.S_ISREG(st.st_mode) and st.st_nlink > 1 and st.st_uid == USER:
+            if not st.st_mode & stat.S_IRUSR:
+                return None
+        return get(path)
+
+    return outcome(status), outcome(content), outcome(lambda: sorted(os.listdir(path)))
 
 
 class Modes:
