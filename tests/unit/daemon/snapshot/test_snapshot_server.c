@@ -140,6 +140,8 @@ START_TEST(concurrent_requests_share_a_snapshot)
 	ck_assert_int_eq(ask_open(101), 0);
 	ck_assert_uint_ne(last_open.id, first.id);
 	ck_assert_uint_eq(last_open.index, 110);
+	/* A snapshot is announced while it is still being written. */
+	COPIES_UNTIL(metrics_get(METRIC_COPIES_MADE) >= 2);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 2);
 	ck_assert_int_eq(ask_range(MSG_SNAPSHOT_CLOSE, last_open.id, 0, 0), 0);
 	/* Two peers use the first snapshot. */
