@@ -328,6 +328,7 @@ def test_tally_lock_excludes_flock(sandbox, mounts):
 def test_a_full_quota_admits_a_new_lock_that_excludes_flock(sandbox, mounts, quota):
     node = mounts[0].node
     node.tally("tenant", "create", quota)
+    node.tally("-t", quota, "chown", os.getuid(), "/keys/")
     for name in "ab":
         node.tally("-t", quota, "set", name, "x" * 100)
     node.tally("-t", quota, "limits", f"{quota}=1")

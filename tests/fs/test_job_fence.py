@@ -4,6 +4,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import select
 import subprocess
 import sys
 
@@ -279,3 +280,21 @@ def test_an_unlock_reports_the_lost_job_of_its_own_user_only(here, user, is_in_j
 
     join(fork(unlock_beside_a_lost_job))
     assert here.stored("blobs", "refused") == b"next"
+
+
+@needs_root
+def test_a_process_that_cannot_be_killed_keeps_the_lock(sandbox, shared_node):
+    """Without CAP_KILL, root cannot signal another user's process, as for sudo."""
+    holder = sandbox.spawn(
+        "setpriv", "--bounding-set=-kill", "tally", "lock", "--lease", 2, "sudo", "--",
+        "setsid", "-w", "setpriv", "--reuid=1", "sh", "-c", "echo $$; exec cat",
+        env=shared_node.remote_env(), text=True,
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    pid = int(holder.stdout.readline())
+    holder.terminate()
+    wait_for(lambda: holder.poll() is not None or select.select([holder.stderr], [], [], 0)[0])
+    assert "keeping the lock" in holder.stderr.readline()
+    shared_node.tally("lock", "-n", "sudo", "true", status=1)
+    holder.communicate(timeout=DEADLINE_S)
+    assert holder.returncode == 143
+    assert run("grep", "-s", "^State:.[^Z]", f"/proc/{pid}/status", status=None).out == ""

@@ -3,7 +3,6 @@
 import json
 import os
 import pty
-import select
 import signal
 import subprocess
 from pathlib import Path
@@ -207,22 +206,6 @@ def test_a_failure_spares_the_reader_of_the_output(shared_node):
     result = run("bash", "-c", "exec tally lock reader false > >(cat; echo read)", status=1,
                  env=shared_node.remote_env())
     assert result.out == "read\n"
-
-
-@pytest.mark.root
-def test_a_process_that_cannot_be_killed_keeps_the_lock(sandbox, shared_node):
-    """Without CAP_KILL, root cannot signal another user's process, as for sudo."""
-    holder = sandbox.spawn(
-        "setpriv", "--bounding-set=-kill", "tally", "lock", "--lease", 2, "sudo", "--",
-        "setsid", "-w", "setpriv", "--reuid=1", "sh", "-c", "echo $$; exec cat",
-        env=shared_node.remote_env(), text=True,
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    pid = int(holder.stdout.readline())
-    holder.terminate()
-    wait_for(lambda: holder.poll() is not None or select.select([holder.stderr], [], [], 0)[0])
-    assert "keeping the lock" in holder.stderr.readline()
-    shared_node.tally("lock", "-n", "sudo", "true", status=1)
-    assert finish(holder)[0] == 143 and has_ended(pid)
 
 
 def test_processes_that_ignore_sigterm_end_before_the_lease_does(sandbox, node):
