@@ -278,6 +278,8 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/scheduler.h \
 	daemon/recovery/remote.c \
 	daemon/recovery/remote.h \
+	daemon/service/pace.c \
+	daemon/service/pace.h \
 	daemon/service/preflight.c \
 	daemon/service/preflight.h \
 	daemon/recovery/restore.c \

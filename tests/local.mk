@@ -93,6 +93,7 @@ dist_check_SCRIPTS += \
 	tests/integ/python_install.sh \
 	tests/integ/key_states.sh \
 	tests/integ/keys.sh \
+	tests/integ/test_pacing.py \
 	tests/integ/test_tenant_limits.py \
 	tests/integ/tenant_scope.sh \
 	tests/integ/tenants.sh \

@@ -28,6 +28,7 @@
 #include "daemon/metrics/usage.h"
 #include "daemon/service/audit_node.h"
 #include "daemon/service/feed.h"
+#include "daemon/service/pace.h"
 #include "daemon/status/status.h"
 #include "daemon/util/fd_limit.h"
 
@@ -408,6 +409,8 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 	/* Pending requests end first, while the other services are open. */
 	if (!err)
 		err = host_add(a->host, &read_barrier_service, msg);
+	if (!err)
+		err = host_add(a->host, &pace_service, msg);
 	if (!err)
 		err = host_add(a->host, &propose_service, msg);
 	if (!err)

@@ -15,6 +15,7 @@
 #include "daemon/consensus/budget.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/service/feed.h"
+#include "daemon/service/pace.h"
 #include "daemon/util/user_name.h"
 #include "fsm/fsm.h"
 
@@ -46,6 +47,7 @@ struct writes {
 /* Allocated in the arena of its request, to which it holds a reference. */
 struct write {
 	struct proposal proposal;
+	struct pace_ticket ticket;
 	struct list unanswered;
 	struct list delayed;
 	struct request *request;
@@ -639,7 +641,11 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	w->on_done = on_done;
 	w->start_ns = tally_clock_mono_ns();
 	audit_summarize(r, cmd, &w->summary);
-	err = host_propose(r->host, cmd, &w->proposal);
+	if (r->client.data_rate)
+		err = pace_propose(
+		    r->host, cmd, &w->proposal, &w->ticket, r->http);
+	else
+		err = host_propose(r->host, cmd, &w->proposal);
 	if (err)
 		return propose_fail(r, &w->proposal);
 	request_ref(r)->has_proposed = true;

@@ -55,6 +55,7 @@ enum write_limit {
 	WRITE_LIMIT_BACKLOG,   /* BUDGET_BACKLOG_BYTES */
 	WRITE_LIMIT_LEADER,    /* min_free_bytes, and the leader is full */
 	WRITE_LIMIT_EXHAUSTED, /* disk_space.missing */
+	WRITE_LIMIT_PACE,      /* see service/pace.h; never sent */
 };
 
 /* An operation in flight, created and completed on the API thread. */
@@ -65,6 +66,7 @@ struct proposal {
 	struct cmd_result result; /* valid if err is 0 */
 	int64_t since_ms;         /* monotonic, when it was queued */
 	struct proposal_times times;
+	int64_t executed_ns; /* by the leader, in all attempts; also with err */
 	struct cmd_effect effect; /* estimated by node_propose */
 	enum write_limit limit;   /* the cause of err, or of a delay */
 	uint64_t limit_bytes;     /* with err: that limit on the leader */

@@ -151,22 +151,30 @@ static void group_lose(struct apply_group *g)
 
 /* --- execution */
 
-/* arg points to the next proposal of the batch, or to NULL. */
+/* The progress through the batch of the running entry. */
+struct batch_cursor {
+	struct list *next; /* proposal; NULL without a batch */
+	int64_t since_ns;  /* when its execution began */
+};
+
 static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 {
-	struct list **pos = arg;
+	struct batch_cursor *at = arg;
 	struct proposal *p;
+	int64_t now_ns;
 
 	(void)op;
-	if (!*pos) { /* proposed by another node, or delivered before */
+	if (!at->next) { /* proposed by another node, or delivered before */
 		cmd_result_fini(r);
 		return;
 	}
-	p = list_of(*pos, struct proposal, node);
+	now_ns = tally_clock_mono_ns();
+	p = list_of(at->next, struct proposal, node);
+	p->executed_ns += now_ns - at->since_ns;
 	p->err = 0;
 	cmd_result_fini(&p->result); /* from an attempt that met a full disk */
 	p->result = *r;
-	*pos = (*pos)->next;
+	*at = (struct batch_cursor){at->next->next, now_ns};
 }
 
 /* Record what the running entry modifies, for the read barrier. */
@@ -255,7 +263,8 @@ static void apply_notify(struct apply *a)
 static int apply_run(struct apply *a, struct apply_entry *e)
 {
 	const struct tally_bytes data = tally_bytes(e->data, e->len);
-	struct list *pos = e->batch ? e->batch->proposals.next : NULL;
+	struct batch_cursor at = {
+	    e->batch ? e->batch->proposals.next : NULL, tally_clock_mono_ns()};
 	struct store_txn *t = a->group.txn;
 	int err;
 
@@ -264,7 +273,7 @@ static int apply_run(struct apply *a, struct apply_entry *e)
 	 * must not happen to one that has been acknowledged. */
 	if (a->group.state != GROUP_REDOING)
 		failure_begin(e->index, data);
-	err = fsm_apply(a->fsm, t, data, on_result, &pos);
+	err = fsm_apply(a->fsm, t, data, on_result, &at);
 	failure_end(err);
 	if (!err)
 		err = apply_extend_lineage(a, e);

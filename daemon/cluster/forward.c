@@ -173,7 +173,10 @@ static void forward_read(struct cluster_message *m, struct tally_bytes body)
 	{
 		struct proposal *pr = forward_proposal(i);
 
-		if (!bad && msg_stages_decode(&in, &stages) && !pr->err)
+		if (bad || !msg_stages_decode(&in, &stages))
+			continue;
+		pr->executed_ns += (int64_t)stages.executed_us * NS_PER_US;
+		if (!pr->err)
 			forward_place_stages(&pr->times, &stages, now_ns);
 	}
 	list_each(i, &m->proposals)
@@ -443,13 +446,15 @@ static void received_reply(struct cluster_received *t)
 		tally_buf_fini(&pr->op);
 	}
 	for (uint32_t i = 0; i < t->count; i++) {
-		const struct proposal_times *at = &t->proposals[i].times;
+		const struct proposal *pr = &t->proposals[i];
+		const struct proposal_times *at = &pr->times;
+		const struct msg_stages stages = {
+		    .replicate_us = elapsed_us(at->submit_ns, at->commit_ns),
+		    .wait_us = elapsed_us(at->commit_ns, at->apply_ns),
+		    .apply_us = elapsed_us(at->apply_ns, at->applied_ns),
+		    .executed_us = elapsed_us(0, pr->executed_ns)};
 
-		msg_stages_encode(&(struct msg_stages){elapsed_us(at->submit_ns,
-							   at->commit_ns),
-				      elapsed_us(at->commit_ns, at->apply_ns),
-				      elapsed_us(at->apply_ns, at->applied_ns)},
-		    &body);
+		msg_stages_encode(&stages, &body);
 	}
 	for (uint32_t i = 0; i < t->count; i++) {
 		const struct proposal *pr = &t->proposals[i];

@@ -171,6 +171,10 @@ int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
 		    "earlier writes use the leader's write budget (%" PRIu64
 		    " bytes); this one was not applied, try again",
 		    p->limit_bytes);
+	case WRITE_LIMIT_PACE:
+		return tally_fail(msg, p->err,
+		    "this tenant has a rate limit, and its earlier writes have used up its share of the leader's time; "
+		    "this one was not applied, try again");
 	case WRITE_LIMIT_NONE:
 		break;
 	}

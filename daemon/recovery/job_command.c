@@ -10,12 +10,14 @@
 #include "base/mem.h"
 #include "daemon/consensus/budget.h"
 #include "daemon/recovery/undo_report.h"
+#include "daemon/service/pace.h"
 
 enum { PAUSE_MS = 20, STOP_POLL_MS = 1000 };
 
 /* Shared with the API thread, because a job that is cancelled stops waiting. */
 struct command_call {
 	struct proposal proposal;
+	struct pace_ticket ticket;
 	struct completion done;
 	atomic_uint refs;
 };
@@ -38,7 +40,7 @@ static void on_result(struct proposal *p)
 
 /* Propose cmd and wait. Returns a failure to replicate it; a refusal is in
  * out->err. */
-static int propose_once(struct job *j, const struct cmd *cmd, bool needs_space,
+static int propose_once(struct job *j, const struct cmd *cmd, unsigned flags,
     struct cmd_result *out, struct tally_errmsg *msg)
 {
 	struct command_call *c = tally_new(struct command_call);
@@ -47,8 +49,11 @@ static int propose_once(struct job *j, const struct cmd *cmd, bool needs_space,
 
 	c->refs = 2;
 	c->proposal.on_done = on_result;
-	c->proposal.grows = needs_space;
-	err = host_propose(job_host(j), cmd, &c->proposal);
+	c->proposal.grows = flags & JOB_NEEDS_SPACE;
+	if (flags & JOB_IS_PACED)
+		err = pace_post(job_host(j), cmd, &c->proposal, &c->ticket);
+	else
+		err = host_propose(job_host(j), cmd, &c->proposal);
 	if (err)
 		c->refs = 1;
 	while (!err && !is_done) {
@@ -72,7 +77,7 @@ bool job_pause(struct job *j, tally_msec deadline_ms)
 	       job_sleep(&j->progress, PAUSE_MS);
 }
 
-int job_execute(struct job *j, const struct cmd *cmd, bool needs_space,
+int job_execute(struct job *j, const struct cmd *cmd, unsigned flags,
     struct cmd_result *out, struct tally_errmsg *msg)
 {
 	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
@@ -81,7 +86,7 @@ int job_execute(struct job *j, const struct cmd *cmd, bool needs_space,
 
 	cmd_result_init(out);
 	do {
-		err = propose_once(j, cmd, needs_space, out, msg);
+		err = propose_once(j, cmd, flags, out, msg);
 		is_unknown |= err == TALLY_EUNKNOWN;
 	} while ((err == TALLY_EUNKNOWN || err == TALLY_ENOQUORUM ||
 		     err == TALLY_EBUSY) &&
@@ -91,7 +96,7 @@ int job_execute(struct job *j, const struct cmd *cmd, bool needs_space,
 	return out->err;
 }
 
-int job_undo(struct job *j, const struct cmd *cmd, bool needs_space,
+int job_undo(struct job *j, const struct cmd *cmd, unsigned flags,
     struct undo_summary *out, uint64_t *out_revision, struct tally_errmsg *msg)
 {
 	struct cmd keyed = *cmd;
@@ -102,7 +107,7 @@ int job_undo(struct job *j, const struct cmd *cmd, bool needs_space,
 	randombytes_buf(key, sizeof(key));
 	if (!keyed.idem.len)
 		keyed.idem = tally_bytes(key, sizeof(key));
-	err = job_execute(j, &keyed, needs_space, &result, msg);
+	err = job_execute(j, &keyed, flags, &result, msg);
 	*out = (struct undo_summary){0};
 	*out_revision = !err && result.changed ? result.revision : 0;
 	if ((!err || err == TALLY_ECOMPARE) &&

@@ -104,7 +104,7 @@ static int create_tenant(struct restore_job *j, struct tally_bytes name,
 	int err;
 
 	memcpy(cmd.limits.max, tenant->max, sizeof(cmd.limits.max));
-	err = job_execute(j->job, &cmd, true, &result, j->msg);
+	err = job_execute(j->job, &cmd, JOB_NEEDS_SPACE, &result, j->msg);
 	cmd_result_fini(&result);
 	j->created_tenants += !err || err == TALLY_EUNKNOWN;
 	if (err == TALLY_EEXIST)
@@ -286,7 +286,8 @@ static int send_part(struct restore_job *j)
 			    .id = j->commit.undo.tree.id,
 			    .parts = j->commit.undo.tree.parts++,
 			    .items = tally_buf_bytes(&j->part)}},
-		    j->preview.needs_space, &result, j->msg);
+		    j->preview.needs_space ? JOB_NEEDS_SPACE : 0, &result,
+		    j->msg);
 	if (err == TALLY_ECOMPARE &&
 	    !undo_summary_decode(tally_buf_bytes(&result.data), &refusal))
 		err = undo_explain(&j->commit, &refusal, j->msg);
@@ -416,7 +417,7 @@ static uint64_t discard(struct restore_job *j)
 		.space = TALLY_SPACE_KEYS,
 		.tenant = tally_bytes_str("default"),
 		.undo.tree.id = j->commit.undo.tree.id},
-	    false, &result, NULL);
+	    0, &result, NULL);
 	const uint64_t revision = err ? 0 : result.revision;
 
 	cmd_result_fini(&result);
@@ -475,7 +476,8 @@ static int attempt(struct restore_job *j, uint64_t revision)
 	tally_assert(!v->summary.n[UNDO_F_PROBLEM]);
 	j->run->step = RESTORE_COMMITTING;
 	j->commit.undo.planned_writes = v->writes;
-	return job_undo(j->job, &j->commit, v->needs_space, &v->summary,
+	return job_undo(j->job, &j->commit,
+	    v->needs_space ? JOB_NEEDS_SPACE : 0, &v->summary,
 	    &j->run->revision, j->msg);
 }
 

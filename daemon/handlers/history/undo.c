@@ -28,6 +28,7 @@ void undo_init(struct undo *u, struct request *r, enum cmd_type type)
 {
 	*u = (struct undo){.request = r,
 	    .may_restore = request_may_administer(r),
+	    .is_paced = r->client.data_rate != 0,
 	    .host = r->host,
 	    .out = &r->out,
 	    .cmd = {.type = type,

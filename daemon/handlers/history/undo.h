@@ -22,6 +22,7 @@ struct undo {
 	struct cmd cmd;
 	bool is_dry_run;
 	bool may_restore;   /* the client */
+	bool is_paced;      /* see service/pace.h */
 	bool selects_edits; /* by its ranges, or else the latest at its path */
 	bool is_exact;      /* its ranges have nothing but revisions */
 	uint64_t pending_bytes; /* see struct undo_opts */

@@ -120,8 +120,7 @@ static int send_batch(struct run *r, struct cmd cmd, const struct undo_batch *b)
 	if (cmd.undo.batch.has_more)
 		cmd.idem.len = 0;
 	err = totals.err ? totals.err
-			 : job_undo(&r->undo->job, &cmd, b->grows, &result,
-			       &unused, r->msg);
+			 : undo_send(r, &cmd, b->grows, &result, &unused);
 	if (!err)
 		r->totals = result;
 	tally_buf_fini(&totals);

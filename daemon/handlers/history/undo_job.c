@@ -833,7 +833,7 @@ static int claim_rebuilt(struct run *r)
 	while (!err && in.left) {
 		cmd.tenant = rd_bytes(&in, rd_u8(&in));
 		cmd.chunks.items = rd_bytes(&in, CMD_CHUNK_LEN);
-		err = job_execute(&r->undo->job, &cmd, false, &result, r->msg);
+		err = job_execute(&r->undo->job, &cmd, 0, &result, r->msg);
 		if (!err && result.number) /* it must not be stored */
 			err = TALLY_EQUOTA;
 		cmd_result_fini(&result);
@@ -855,6 +855,16 @@ int undo_store_chunks(struct run *r)
 	return err ? err : ensure_chunks(r);
 }
 
+int undo_send(struct run *r, const struct cmd *cmd, bool needs_space,
+    struct undo_summary *out, uint64_t *out_revision)
+{
+	struct undo *u = r->undo;
+	const unsigned flags = (needs_space ? JOB_NEEDS_SPACE : 0) |
+			       (u->is_paced ? JOB_IS_PACED : 0);
+
+	return job_undo(&u->job, cmd, flags, out, out_revision, r->msg);
+}
+
 /* Obtain the saved result of a revert, with a command that selects nothing. The
  * first attempt may have changed what the request would now select. */
 static int repeat_result(struct run *r)
@@ -865,8 +875,7 @@ static int repeat_result(struct run *r)
 	r->cmd->undo.ranges.len = 0;
 	if (!u->revisions)
 		tally_buf_reset(&r->edits);
-	return job_undo(
-	    &u->job, r->cmd, false, &r->preview.summary, &u->revision, r->msg);
+	return undo_send(r, r->cmd, false, &r->preview.summary, &u->revision);
 }
 
 static int execute(struct run *r)
@@ -887,8 +896,8 @@ static int execute(struct run *r)
 		if (!err && r->preview.batches.len)
 			err = undo_run_batches(r);
 		else if (!err)
-			err = job_undo(&u->job, r->cmd, r->preview.needs_space,
-			    &r->preview.summary, &u->revision, r->msg);
+			err = undo_send(r, r->cmd, r->preview.needs_space,
+			    &r->preview.summary, &u->revision);
 	}
 	if (!err && u->revision)
 		tally_log(TALLY_LOG_INFO,

@@ -46,6 +46,9 @@ struct run {
 /* Have a majority store the chunks of the preview's blobs, and set the epoch of
  * r->cmd. */
 int undo_store_chunks(struct run *r) TALLY_MUST_CHECK;
+/* Like job_undo, but at the pace of the client's tenant. */
+int undo_send(struct run *r, const struct cmd *cmd, bool needs_space,
+    struct undo_summary *out, uint64_t *out_revision) TALLY_MUST_CHECK;
 
 /* --- undo_batches.c */
 

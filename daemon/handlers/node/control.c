@@ -170,8 +170,8 @@ static int collect_in_new_epoch(struct job *j, struct chunk_stats *out)
 {
 	struct cmd_result result;
 	const int err = job_execute(j,
-	    &(struct cmd){.type = CMD_COLLECT, .space = TALLY_SPACE_KEYS},
-	    false, &result, NULL);
+	    &(struct cmd){.type = CMD_COLLECT, .space = TALLY_SPACE_KEYS}, 0,
+	    &result, NULL);
 
 	cmd_result_fini(&result);
 	return err ? TALLY_EAGAIN : collect(j, out);

@@ -1,0 +1,130 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A tenant with a rate limit cannot occupy the leader with short requests that take long."""
+import contextlib
+import itertools
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tallytest import Cluster, Node, SlowClient, refused, wait_for
+
+THREADS = 4
+RATE = 100000  # which no test reaches
+names = (f"t{n}" for n in itertools.count())
+
+
+@pytest.fixture(scope="module")
+def cluster(module_sandbox):
+    return Cluster(module_sandbox).keep_leader().start()
+
+
+def new_tenant(node):
+    return SlowClient.for_tenant(node.api, node.url(), next(names), rate_per_second_data_limit=RATE)
+
+
+def fill(t, batches=16):
+    t.must("POST", "set?key=v/0")
+    for n in range(batches):
+        keys = [{"op": "set", "key": f"e/{n:x}.{i:x}", "value": ""} for i in range(128)]
+        t.must("POST", "txn", {"then": keys})
+
+
+# Each attack prepares the tenant's data, and returns a function that sends one request.
+def exchanges(t):
+    fill(t)
+    return lambda: t.request("POST", "fs/rename?from=e&to=v&exchange=true")
+
+
+def empty_applies(t):
+    fill(t, 128)
+    return lambda: t.request("POST", "apply?prefix=e/&expect=" + "0" * 32)
+
+
+def linked_writes(t):
+    t.must("POST", "set?key=0", b"x" * 1000000)
+    for n in range(1, 32):
+        t.must("POST", f"fs/link?from=0&to={n}")
+    times = itertools.count(1)
+    return lambda: t.request("POST", "fs/setattr?path=0", {"mtime_ns": str(next(times))})
+
+
+@contextlib.contextmanager
+def repeating(attack, threads=THREADS):
+    """Repeat the attack in several threads, and yield the growing list of its responses."""
+    responses, stop = [], threading.Event()
+
+    def work():
+        while not stop.is_set():
+            responses.append(attack())
+
+    with ThreadPoolExecutor(threads) as pool:
+        workers = [pool.submit(work) for _ in range(threads)]
+        try:
+            yield responses
+        finally:
+            stop.set()
+    for worker in workers:
+        worker.result()
+
+
+def writes_per_attack(client, responses):
+    """Without pacing this is below 1, since a write waits for every thread's attack."""
+    first, writes = len(responses), 0
+    while len(responses) < first + 3 * THREADS:
+        client.must("POST", "set?key=k", b"v")
+        writes += 1
+    return writes / (len(responses) - first)
+
+
+@pytest.mark.parametrize("attack, place", [
+    (exchanges, "leader"), (exchanges, "follower"), (empty_applies, "follower"),
+    (linked_writes, "follower")])
+def test_others_write_between_long_commands(cluster, attack, place):
+    node = cluster.leader() if place == "leader" else cluster.followers()[0]
+    greedy = new_tenant(node)
+    other = new_tenant(cluster.leader())
+    with repeating(attack(greedy)) as responses:
+        wait_for(lambda: writes_per_attack(other, responses) >= 2)
+
+
+def delays(node):
+    return node.log().count("delaying a tenant's writes")
+
+
+def test_reverts_are_charged(cluster):
+    node = cluster.followers()[1]
+    greedy, before = new_tenant(node), delays(node)
+    fill(greedy, 32)
+    last = greedy.must("POST", "fs/rename?from=e&to=f")
+    for _ in range(1000):
+        last = greedy.must("POST", f"revert?exact=true&yes=true&revisions={last.json['revision']}")
+        if delays(node) > before:
+            return
+    pytest.fail("the tenant was never delayed")
+
+
+def test_a_write_that_waits_too_long_is_not_applied(cluster):
+    node = cluster.followers()[0]
+    greedy = new_tenant(node)
+    attack = exchanges(greedy)
+    first = greedy.must("POST", "set?key=k").json["revision"]
+    with repeating(attack, 200) as responses:
+        wait_for(lambda: any(r.status != 200 for r in responses))
+    for response in responses:
+        if response.status != 200:
+            refused(response, "EBUSY", "share of the leader's time")
+    applied = sum(r.status == 200 for r in responses)
+    assert greedy.must("POST", "set?key=k").json["revision"] == first + applied + 1
+
+
+def test_a_node_stops_while_writes_wait(sandbox):
+    node = Node(sandbox).start()
+    attack = exchanges(new_tenant(node))
+
+    def attack_or_fail():
+        with contextlib.suppress(OSError):
+            return attack()
+
+    with repeating(attack_or_fail, 50):
+        wait_for(lambda: delays(node))
+        node.stop()
