@@ -103,7 +103,7 @@ struct fsm_ctx {
 	uint64_t first_batch;  /* see struct history_change */
 	struct fsm_retained retained;
 	struct tally_bytes moved_to; /* while an undo moves an entry back */
-	bool defers_links;           /* during an undo; see fsm_link.c */
+	bool defers_links;           /* see fsm_link.c */
 	struct tally_bytes patches;  /* of the CMD_SET being executed */
 	enum tally_space space;
 	struct fsm_tenant tenant;

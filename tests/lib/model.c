@@ -241,7 +241,7 @@ static int model_store(struct model *m, struct tally_bytes path,
 	return 0;
 }
 
-static void model_remove(
+static void model_remove_name(
     struct model *m, struct model_node *n, enum fsm_change_kind kind)
 {
 	struct tally_bytes path = tally_bytes_str(n->path);
@@ -250,16 +250,27 @@ static void model_remove(
 	n->used = false;
 	model_change(m, kind, path, tally_bytes(NULL, 0));
 	model_touch_parent(m, path);
-	if (n->a.nlink == 1)
-		return;
-	n = model_next_name(m, n->a.ino, NULL);
-	n->a.nlink--;
+}
+
+static void model_set_nlink(
+    struct model *m, struct model_node *n, uint32_t nlink)
+{
+	n->a.nlink = nlink;
 	n->a.version++;
 	n->a.revision = m->op_revision;
 	n->a.ctime_ns = m->file_time_ns;
 	model_change(
 	    m, FSM_CHANGE_ATTR, tally_bytes_str(n->path), tally_bytes(NULL, 0));
 	model_spread(m, n, FSM_CHANGE_ATTR);
+}
+
+static void model_remove(
+    struct model *m, struct model_node *n, enum fsm_change_kind kind)
+{
+	model_remove_name(m, n, kind);
+	if (n->a.nlink > 1)
+		model_set_nlink(
+		    m, model_next_name(m, n->a.ino, NULL), n->a.nlink - 1);
 }
 
 static int model_not_a_value(enum tally_kind kind)
@@ -808,6 +819,12 @@ static int model_expire(
 		if (!first)
 			break;
 		m->tenant = first->tenant;
+		/* It is the first of its names, which all expire. */
+		for (struct model_node *n;
+		     (n = model_next_name(m, first->a.ino, first));)
+			model_remove_name(m, n, FSM_CHANGE_EXPIRE);
+		if (first->a.nlink > 1)
+			model_set_nlink(m, first, 1);
 		model_remove(m, first, FSM_CHANGE_EXPIRE);
 	}
 	return 0;

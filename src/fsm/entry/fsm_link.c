@@ -11,7 +11,8 @@
  * The primitives of fsm_entry.c maintain this by repeating each change for the
  * other names. Each name is charged to the quota, and has its own changes in
  * the feed and the history. A revert or restore sets c->defers_links, changes
- * the names one by one, and then calls fsm_links_recount (undo_link.c). */
+ * the names one by one, and then calls fsm_links_recount (undo_link.c).
+ * So does expiry. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"

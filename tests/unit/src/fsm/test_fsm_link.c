@@ -150,13 +150,37 @@ START_TEST(a_write_needs_the_budget_for_every_name)
 }
 END_TEST
 
+START_TEST(the_names_of_a_file_expire_together)
+{
+	enum { NAMES = 20 };
+	struct cmd op = tfsm_op(CMD_SET, "a");
+	uint64_t changes;
+	char name[16];
+
+	op.ttl_ms = 1000;
+	ck_assert_int_eq(run(op), 0);
+	for (int i = 1; i < NAMES; i++) {
+		(void)snprintf(name, sizeof(name), "%d", i);
+		ck_assert_int_eq(link_to("a", name), 0);
+	}
+	changes = tfsm_state(&f).change_count;
+	f.now_ns += 2000 * NS_PER_MS;
+	op = tfsm_op(CMD_EXPIRE, "");
+	op.expire.max_entries = NAMES;
+	ck_assert_int_eq(run(op), 0);
+	ck_assert_uint_eq(tfsm_state(&f).entries, 0);
+	ck_assert_uint_le(tfsm_state(&f).change_count - changes, NAMES + 1);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {the_names_of_a_file_are_limited,
 	    a_user_links_only_what_is_safe, a_prefix_covers_both_names,
 	    a_ttl_needs_the_right_to_every_name,
 	    an_inode_is_reached_through_a_permitted_name,
-	    a_write_needs_the_budget_for_every_name};
+	    a_write_needs_the_budget_for_every_name,
+	    the_names_of_a_file_expire_together};
 
 	return RUN_TESTS_WITHIN("fsm_link", on_open, on_close, tests);
 }
