@@ -564,7 +564,7 @@ bool remote_await_retry(const struct caller *c, int err)
 	if (!r || c->no_wait)
 		return false;
 	if (err != TALLY_EAGAIN && err != TALLY_ENOQUORUM &&
-	    err != TALLY_EUNKNOWN)
+	    err != TALLY_EUNKNOWN && err != TALLY_EBUSY && err != TALLY_ERATE)
 		return false;
 	/* Leave some workers for interrupts and for requests that are local. */
 	retries = r->waiting++ < REMOTE_WAITING_MAX && await_daemon(r, c);
@@ -641,7 +641,7 @@ static int write_patiently(struct remote *r, struct caller *c,
 		/* No further attempt can succeed after a rollback, or after a
 		 * refusal such as that of a revoked key. */
 		if (attempts.rollbacks != remote_rollbacks(r) ||
-		    a->status / 100 == 4)
+		    (a->status / 100 == 4 && a->status != 429))
 			break;
 	} while (remote_await_retry(c, err));
 	return is_in_doubt && err == TALLY_ENOQUORUM ? TALLY_EUNKNOWN : err;

@@ -211,8 +211,6 @@ struct cli {
 	char random_id[CLI_ID_LEN];
 	char point[sizeof(((struct tally_response *)0)->point)]; /* resolved */
 
-	/* Wait out rate limits, because a new attempt would start over. */
-	bool is_bulk;
 	tally_msec wait_ms; /* when the current wait began */
 	struct tally_errmsg wait_for, wait_reported;
 };

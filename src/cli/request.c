@@ -17,8 +17,6 @@
 enum {
 	WAIT_QUIET_MS = 2500, /* longer than the connect timeout */
 	WAIT_PAUSE_MS = 100,
-	RATE_PAUSE_MS = 250,
-	RATE_WAIT_MS = 60000,       /* for each request */
 	REQUEST_SLOW_MS = 86400000, /* deadline of operations marked slow */
 };
 
@@ -184,27 +182,6 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	}
 }
 
-/* Like tally_do. A request that is refused by a rate limit has no effect, so a
- * bulk transfer repeats it. */
-static int request_do(struct cli *c, const struct tally_request *request)
-{
-	const tally_msec end_ms =
-	    tally_clock_mono_ms() +
-	    (c->given[CLI_TIMEOUT]
-		    ? (tally_msec)c->number[CLI_TIMEOUT] * MS_PER_S
-		    : RATE_WAIT_MS);
-
-	for (;;) {
-		const int err = tally_do(c->t, request, &c->response);
-
-		if (err != TALLY_ERATE || !c->is_bulk ||
-		    tally_clock_mono_ms() >= end_ms)
-			return err;
-		tally_response_fini(&c->response);
-		(void)poll(NULL, 0, RATE_PAUSE_MS);
-	}
-}
-
 int cli_request(struct cli *c, const struct tally_request *settings)
 {
 	struct tally_request request =
@@ -219,7 +196,7 @@ int cli_request(struct cli *c, const struct tally_request *settings)
 	if (settings && settings->body.len)
 		request.body = settings->body;
 	if (!err)
-		err = request_do(c, &request);
+		err = tally_do(c->t, &request, &c->response);
 	if (!err)
 		cli_take_point(c);
 	if (request.interrupted == wait_report_past &&

@@ -520,6 +520,8 @@ static bool client_is_transient(const struct client_run *r, int code)
 		return r->reused;
 	if (r->a->status == 504)
 		return code == TALLY_EUNKNOWN && r->call->idempotency;
+	if (r->a->status == 429)
+		return code == TALLY_ERATE;
 	return r->a->status == 503 &&
 	       (code == TALLY_ENOQUORUM || code == TALLY_EAGAIN ||
 		   code == TALLY_EBUSY);
@@ -682,6 +684,8 @@ static int client_pause(struct client_run *r, int code)
 
 	if (code == TALLY_ECONN && client_was_stale(r)) {
 		pause = 1;
+	} else if (code == TALLY_ERATE) { /* the node is healthy */
+		pause = (tally_nsec)client_backoff_ms(r) * NS_PER_MS;
 	} else if (code != TALLY_ETIMEDOUT && client_fail_over(r)) {
 		pause = 1;
 	} else {

@@ -4,7 +4,7 @@
  * All functions block. Threads may share a struct tally: each request uses its
  * own pooled connection. Functions return 0 or a negative TALLY_E* code; the
  * server's message is stored in msg or in the response.
- * Requests are retried after connection failures and 503 responses until their
+ * Requests are retried after connection failures, 429 and 503 until their
  * deadline. They then fail with TALLY_ECONN, or with TALLY_EUNKNOWN if a write
  * may have been applied. A write is retried only if it cannot have been
  * executed or has an idempotency key.
@@ -150,7 +150,7 @@ struct tally_request {
 	const char *caller;
 	const char *headers; /* further lines, each ending in CRLF; or NULL */
 	bool all_tenants;    /* omit the client's tenant */
-	bool once;           /* return a 503 response instead of retrying */
+	bool once;           /* return 429 or 503 instead of retrying */
 	/* The write has no visible effect until a later request commits it, as
 	 * with a chunk of a blob. A lost response is then TALLY_ECONN, not
 	 * TALLY_EUNKNOWN. */
@@ -163,7 +163,7 @@ struct tally_request {
 	bool outlasts_distrust;
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
-	unsigned refused_ms;  /* how long to retry after 503; 0 = until the
+	unsigned refused_ms;  /* how long to retry a refusal; 0 = until the
 				 deadline */
 	/* Optional, for a stream: replaces deadline_ms as the silence that is
 	 * tolerated. It is read after each call of on_part. */

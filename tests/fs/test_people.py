@@ -282,6 +282,19 @@ def test_a_revert_does_not_omit_her_own_changes_silently(host, name, selection):
     assert host.shell(ANN, f"{revert} --skip-conflicts >&2; ls {top}").out == "f\nx\n"
 
 
+@pytest.mark.parametrize("client", [*CLIENTS, "mount"])
+def test_clients_wait_for_a_rate_limit(small_host, client):
+    host = small_host()
+    host.node.tally("limits", "rate=5")
+
+    def reaches_the_limit():
+        result = host.use(ANN, client, *(f"team/rate={n}" for n in range(5)))
+        assert result.out.split() == list("01234")
+        return "request rate limit reached" in host.node.log()
+
+    wait_for(reaches_the_limit)
+
+
 # --- Authors
 
 @pytest.mark.parametrize("client", CLIENTS)

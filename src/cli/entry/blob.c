@@ -107,7 +107,6 @@ int cli_upload_chunk(
 {
 	const int status = blob_send(c, chunk, &u->hashes);
 
-	c->is_bulk = true; /* now that there is progress to lose */
 	u->size += chunk.len;
 	if (u->hashes.err)
 		return cli_fail(c, c->subject, TALLY_ETOOBIG,

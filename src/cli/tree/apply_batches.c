@@ -209,7 +209,6 @@ int apply_delete_batches(struct apply *a, struct apply_batches *out)
 	char *text, *advice;
 	int err = 0, status;
 
-	c->is_bulk = true;
 	apply_defer_signals(true);
 	for (size_t end = a->count, start; end && !err; end = start) {
 		start = batch_start(a, end);

@@ -90,7 +90,6 @@ static int stage(struct sender *s)
 
 	if (err)
 		return fail(s, err);
-	s->apply->cli->is_bulk = true;
 	s->parts++;
 	s->blobs = 0;
 	s->sent_ms = tally_clock_mono_ms();
@@ -191,7 +190,6 @@ static int send_to_cache(struct sender *s)
 	struct cli *c = a->cli;
 	int err, status = CLI_DONE;
 
-	c->is_bulk = true;
 	for (size_t i = a->count; i--;) {
 		const struct apply_node *n = &a->nodes[i];
 

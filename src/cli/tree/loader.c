@@ -458,7 +458,6 @@ int loader_run(
 	tally_buf_init(&l.chunk, BLOB_CHUNK);
 	dump_decoder_init(&l.decoder);
 	l.is_checking = false;
-	c->is_bulk = true;
 	if (!status)
 		status = source(c, &l, arg);
 	if (!status)
