@@ -290,7 +290,8 @@ static void answer(struct write *w, int err)
 		err = on_done(r, result);
 	if (err)
 		reply_error(r, err);
-	request_observe(r, w->start_ns);
+	/* A deliberate delay says nothing about the health of the node. */
+	request_observe(r, w->start_ns + w->ticket.waited_ns);
 }
 
 static void complete(struct write *w)
@@ -642,8 +643,8 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	w->start_ns = tally_clock_mono_ns();
 	audit_summarize(r, cmd, &w->summary);
 	if (r->client.data_rate)
-		err = pace_propose(
-		    r->host, cmd, &w->proposal, &w->ticket, r->http);
+		err = pace_propose(r->host, cmd, &w->proposal, &w->ticket,
+		    r->client.data_rate, r->http);
 	else
 		err = host_propose(r->host, cmd, &w->proposal);
 	if (err)

@@ -173,7 +173,7 @@ int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
 		    p->limit_bytes);
 	case WRITE_LIMIT_PACE:
 		return tally_fail(msg, p->err,
-		    "this tenant has a rate limit, and its earlier writes have used up its share of the leader's time; "
+		    "this tenant has a rate limit, and its earlier writes have taken too much of the leader's time; "
 		    "this one was not applied, try again");
 	case WRITE_LIMIT_NONE:
 		break;

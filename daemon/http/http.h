@@ -193,6 +193,8 @@ struct share *http_req_share(const struct http_req *req);
 /* Regard the end of a TCP client's input as a disconnect. Only a write would
  * distinguish it from a half-close, and a long request may never write. */
 void http_req_end_on_eof(struct http_req *req);
+/* Return true if the client has left, or has at least finished sending. */
+bool http_req_has_eof(const struct http_req *req);
 
 /* Declare that the client can repeat req elsewhere; see http_server_evict. */
 void http_req_set_evictable(struct http_req *req);

@@ -108,6 +108,11 @@ bool http_req_is_over(const struct http_req *req)
 	return !req->conn;
 }
 
+bool http_req_has_eof(const struct http_req *req)
+{
+	return !req->conn || req->conn->is_eof;
+}
+
 int http_req_status(const struct http_req *req)
 {
 	return req->status;

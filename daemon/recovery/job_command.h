@@ -14,7 +14,7 @@ enum { JOB_PATIENCE_MS = 60000 }; /* for a quorum, or for this node's store */
 
 enum job_command_flags {
 	JOB_NEEDS_SPACE = 1 << 0, /* otherwise a full store or disk admits it */
-	JOB_IS_PACED = 1 << 1,    /* see service/pace.h */
+	JOB_IS_PACED = 1 << 1, /* fails with TALLY_ERATE; see service/pace.h */
 };
 
 static inline struct host *job_host(const struct job *j)

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "fsm/query.h"
 
 enum {
 	FREE_MS = 1,   /* of each write; the rate bounds that part */
@@ -18,15 +19,19 @@ enum {
 	    10000, /* of charges that an idle tenant need not wait for */
 	/* One large command alone must not make the next write fail. */
 	CHARGE_MAX_MS = CREDIT_MS + NODE_WAIT_MS - 500,
+	/* The window is what the rate admits during a slow commit. */
+	WINDOW_MS = 10,
+	WINDOW_MIN = 4,
 	POLL_MS = 10,
 };
 
-/* A tenant that has unpaid charges, or writes that are waiting or visiting. */
+/* A tenant that has unpaid charges, or writes that are waiting or in flight. */
 struct account {
 	struct list node;
-	struct list waiting; /* tickets, oldest first */
-	int64_t paid_ns;  /* monotonic; when its charges will have been paid */
-	bool is_visiting; /* a command with visits_tree is in flight */
+	struct list waiting;         /* tickets, oldest first */
+	int64_t paid_ns[PACE_DEBTS]; /* monotonic; when each will be paid */
+	unsigned in_flight;
+	bool is_visiting; /* one of those has may_visit_tree */
 	bool is_reported;
 	uint8_t tenant_len;
 	uint8_t tenant[TALLY_TENANT_MAX];
@@ -70,50 +75,65 @@ static struct account *account_get(const struct pace_ticket *t)
 	list_init(&a->waiting);
 	a->tenant_len = t->tenant_len;
 	memcpy(a->tenant, t->tenant, t->tenant_len);
-	if (list_empty(&s->accounts) && !uv_is_closing((uv_handle_t *)&s->poll))
+	if (list_empty(&s->accounts))
 		(void)uv_timer_start(&s->poll, on_poll, POLL_MS, POLL_MS);
 	list_add_tail(&s->accounts, &a->node);
 	return a;
 }
 
-static bool is_in_debt(const struct account *a)
+static bool is_in_debt(
+    const struct account *a, const struct pace_ticket *t, int64_t now_ns)
 {
-	return a->paid_ns - tally_clock_mono_ns() >
-	       (int64_t)CREDIT_MS * NS_PER_MS;
+	return a->paid_ns[t->debt] - now_ns > (int64_t)CREDIT_MS * NS_PER_MS;
 }
 
-static void charge(struct account *a, int64_t executed_ns)
+static void charge(struct account *a, const struct pace_ticket *t)
 {
+	const int64_t excess_ns =
+	    t->proposal->executed_ns - FREE_MS * NS_PER_MS;
 	const int64_t now_ns = tally_clock_mono_ns();
 
-	a->paid_ns = MAX(a->paid_ns, now_ns) +
-		     MIN((executed_ns - FREE_MS * NS_PER_MS) * SLOWDOWN,
-			 (int64_t)CHARGE_MAX_MS * NS_PER_MS);
-	if (a->is_reported || !is_in_debt(a))
+	if (excess_ns <= 0)
+		return;
+	a->paid_ns[t->debt] =
+	    MAX(a->paid_ns[t->debt], now_ns) +
+	    MIN(excess_ns * SLOWDOWN, (int64_t)CHARGE_MAX_MS * NS_PER_MS);
+	if (a->is_reported || !is_in_debt(a, t, now_ns))
 		return;
 	a->is_reported = true;
 	tally_log(TALLY_LOG_WARN,
-	    "delaying a tenant's writes, because they have held up all others",
+	    "delaying a tenant's writes, because they have held up all others and it has a rate limit",
 	    F_BYTES("tenant_id", tally_bytes(a->tenant, a->tenant_len)), F_END);
+}
+
+static bool is_settled(const struct account *a)
+{
+	return !a->in_flight && list_empty(&a->waiting) &&
+	       MAX(a->paid_ns[PACE_ENTRIES], a->paid_ns[PACE_TREES]) <=
+		   tally_clock_mono_ns();
 }
 
 /* --- Submission */
 
-static bool must_wait(const struct account *a, const struct pace_ticket *t)
+static bool must_wait(
+    const struct account *a, const struct pace_ticket *t, int64_t now_ns)
 {
-	return is_in_debt(a) || (t->visits_tree && a->is_visiting);
+	return is_in_debt(a, t, now_ns) || a->in_flight >= t->window ||
+	       (t->may_visit_tree && a->is_visiting);
 }
 
-static int submit(struct pace_ticket *t)
+static int submit(struct account *a, struct pace_ticket *t)
 {
 	struct tally_errmsg unused;
 	int err = host_check_serving(t->host, TALLY_ENOQUORUM, &unused);
 
 	if (!err)
 		err = node_propose(t->host->parts.node, t->proposal);
-	if (!err && t->visits_tree)
-		account_get(t)->is_visiting = true;
-	return err;
+	if (err)
+		return err;
+	a->in_flight++;
+	a->is_visiting |= t->may_visit_tree;
+	return 0;
 }
 
 /* Fail a write that has not been submitted. The mailbox completes it, so that
@@ -132,29 +152,45 @@ static void refuse_now(struct pace_ticket *t, int err)
 	t->on_done(t->proposal);
 }
 
+/* A client that has given up cannot be told from one that has only finished
+ * sending. Neither has its write applied seconds later. */
+static bool is_overdue(
+    const struct account *a, const struct pace_ticket *t, int64_t now_ns)
+{
+	return t->waited_ns >= (int64_t)NODE_WAIT_MS * NS_PER_MS ||
+	       (http_req_has_eof(t->http) && is_in_debt(a, t, now_ns));
+}
+
+static int explain_overdue(struct pace_ticket *t)
+{
+	if (!node_view(t->host->parts.node).leader_id)
+		return TALLY_ENOQUORUM;
+	t->proposal->limit = WRITE_LIMIT_PACE;
+	return TALLY_EBUSY;
+}
+
 /* Submit the waiting writes whose turn has come, and refuse overdue ones. */
 static void release(struct account *a)
 {
-	const tally_msec now_ms = tally_clock_mono_ms();
+	const int64_t now_ns = tally_clock_mono_ns();
 
 	list_each_safe(i, next, &a->waiting)
 	{
 		struct pace_ticket *t =
 		    list_of(i, struct pace_ticket, task.node);
-		int err = 0;
+		int err;
 
-		if (t->http && http_req_is_over(t->http)) {
-			err = TALLY_EINTR;
-		} else if (t->host->is_stopping) {
-			err = TALLY_ENOQUORUM;
-		} else if (!must_wait(a, t)) {
-			err = submit(t);
-		} else if (now_ms - t->since_ms >= NODE_WAIT_MS) {
-			t->proposal->limit = WRITE_LIMIT_PACE;
+		t->waited_ns = now_ns - t->since_ns;
+		if (http_req_is_over(t->http))
 			err = TALLY_EBUSY;
-		} else {
+		else if (t->host->is_stopping)
+			err = TALLY_ENOQUORUM;
+		else if (!must_wait(a, t, now_ns))
+			err = submit(a, t);
+		else if (is_overdue(a, t, now_ns))
+			err = explain_overdue(t);
+		else
 			continue;
-		}
 		list_del(i);
 		if (err)
 			refuse(t, err);
@@ -164,13 +200,13 @@ static void release(struct account *a)
 static void on_result(struct proposal *p)
 {
 	struct pace_ticket *t = p->arg;
+	struct account *a = account_find(t);
 
-	if (p->executed_ns > FREE_MS * NS_PER_MS)
-		charge(account_get(t), p->executed_ns);
-	if (t->visits_tree) {
-		struct account *a = account_get(t);
-
-		a->is_visiting = false;
+	/* The service may have closed. */
+	if (a) {
+		charge(a, t);
+		a->in_flight--;
+		a->is_visiting &= !t->may_visit_tree;
 		release(a);
 	}
 	t->on_done(p);
@@ -178,18 +214,23 @@ static void on_result(struct proposal *p)
 
 static int admit(struct pace_ticket *t)
 {
-	struct account *a = account_find(t);
+	struct account *a;
 
-	if (!a || t->host->is_stopping)
-		return submit(t);
+	if (t->host->is_stopping)
+		return TALLY_ENOQUORUM;
+	a = account_get(t);
 	/* It must not overtake writes whose wait has ended since the poll. */
-	if (!is_in_debt(a))
+	if (!must_wait(a, t, tally_clock_mono_ns()))
 		release(a);
-	if (!must_wait(a, t))
-		return submit(t);
+	if (!must_wait(a, t, tally_clock_mono_ns()))
+		return submit(a, t);
+	if (!t->http)
+		return TALLY_ERATE;
 	list_add_tail(&a->waiting, &t->task.node);
 	return 0;
 }
+
+/* --- Commands */
 
 static bool is_exempt(const struct cmd *cmd)
 {
@@ -200,10 +241,33 @@ static bool is_exempt(const struct cmd *cmd)
 	       !cmd_has(cmd->type, CMD_T_PATH | CMD_T_SCOPE);
 }
 
-static bool visits_tree(const struct cmd *cmd)
+static bool is_on_tree(const struct cmd *cmd)
 {
-	return cmd->type == CMD_RENAME || (cmd_has(cmd->type, CMD_T_SCOPE) &&
-					      cmd->type != CMD_ROLLOUT_REPORT);
+	return cmd_has(cmd->type, CMD_T_SCOPE) &&
+	       cmd->type != CMD_ROLLOUT_REPORT;
+}
+
+static bool is_directory(struct store_txn *t, const struct query_scope *s,
+    uint64_t at, struct tally_bytes path)
+{
+	uint8_t buf[TALLY_PATH_MAX];
+	struct tally_attr attr;
+
+	return !query_resolve(t, s, at, buf, &path) &&
+	       !query_stat(t, s, path, &attr) && attr.kind == TALLY_KIND_DIR;
+}
+
+/* This can be wrong by the time of execution, so it only selects the debt. */
+static bool renames_directory(struct host *h, const struct cmd *cmd)
+{
+	struct query_scope s;
+	struct store_txn *t;
+
+	if (cmd->type != CMD_RENAME || host_snapshot_latest(h, &t) ||
+	    query_scope(t, cmd->space, cmd->tenant, &s))
+		return false;
+	return is_directory(t, &s, cmd->at, cmd->key) ||
+	       is_directory(t, &s, cmd->to.at, cmd->to.key);
 }
 
 static int prepare(struct host *h, const struct cmd *cmd, struct proposal *p,
@@ -214,8 +278,10 @@ static int prepare(struct host *h, const struct cmd *cmd, struct proposal *p,
 	*t = (struct pace_ticket){.host = h,
 	    .proposal = p,
 	    .on_done = p->on_done,
-	    .since_ms = tally_clock_mono_ms(),
-	    .visits_tree = visits_tree(cmd),
+	    .since_ns = tally_clock_mono_ns(),
+	    .window = UINT64_MAX,
+	    .debt = is_on_tree(cmd) ? PACE_TREES : PACE_ENTRIES,
+	    .may_visit_tree = is_on_tree(cmd) || cmd->type == CMD_RENAME,
 	    .tenant_len = (uint8_t)MIN(cmd->tenant.len, sizeof(t->tenant))};
 	if (t->tenant_len)
 		memcpy(t->tenant, cmd->tenant.p, t->tenant_len);
@@ -225,7 +291,7 @@ static int prepare(struct host *h, const struct cmd *cmd, struct proposal *p,
 }
 
 int pace_propose(struct host *h, const struct cmd *cmd, struct proposal *p,
-    struct pace_ticket *t, const struct http_req *http)
+    struct pace_ticket *t, uint64_t rate, const struct http_req *http)
 {
 	int err;
 
@@ -233,6 +299,9 @@ int pace_propose(struct host *h, const struct cmd *cmd, struct proposal *p,
 		return host_propose(h, cmd, p);
 	err = prepare(h, cmd, p, t);
 	t->http = http;
+	t->window = WINDOW_MIN + rate / (MS_PER_S / WINDOW_MS);
+	if (renames_directory(h, cmd))
+		t->debt = PACE_TREES;
 	if (!err)
 		err = admit(t);
 	if (err) {
@@ -274,8 +343,7 @@ static void on_poll(uv_timer_t *timer)
 		struct account *a = list_of(i, struct account, node);
 
 		release(a);
-		if (!a->is_visiting && list_empty(&a->waiting) &&
-		    a->paid_ns <= tally_clock_mono_ns()) {
+		if (is_settled(a)) {
 			list_del(i);
 			free(a);
 		}

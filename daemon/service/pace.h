@@ -7,10 +7,10 @@
  * under each of its names. A tenant is therefore charged for the time that the
  * leader has measured, and its further writes on this node wait while it is in
  * debt (the virtual scheduling algorithm of ITU-T I.371, charged in arrears).
+ * Commands on trees have a debt of their own, so that they delay no others.
  *
- * A burst would precede its charge, so commands that may visit a whole tree are
- * submitted one at a time. The leader's budget bounds a burst of the others
- * (consensus/budget.h). Locks, sessions and API keys never wait.
+ * A burst would precede its charge, so few writes are in flight at once, and
+ * only one that may visit a tree. Locks, sessions and API keys never wait.
  */
 #ifndef TALLY_DAEMON_SERVICE_PACE_H
 #define TALLY_DAEMON_SERVICE_PACE_H
@@ -19,27 +19,34 @@
 
 extern const struct service pace_service;
 
-/* The state of one paced proposal. Private to pace.c. */
+enum pace_debt { PACE_ENTRIES, PACE_TREES, PACE_DEBTS };
+
+/* The state of one paced proposal. All but waited_ns is private to pace.c. */
 struct pace_ticket {
-	struct task task; /* its node also links the tenant's queue */
+	int64_t waited_ns; /* for its turn; valid in p->on_done */
+	struct task task;  /* its node also links the tenant's queue */
 	struct host *host;
 	struct proposal *proposal;
 	void (*on_done)(struct proposal *p);
 	const struct http_req *http;
-	tally_msec since_ms;
-	bool visits_tree;
+	int64_t since_ns;
+	uint64_t window; /* how many writes may be in flight with it */
+	enum pace_debt debt;
+	bool may_visit_tree;
 	uint8_t tenant_len;
 	uint8_t tenant[TALLY_TENANT_MAX];
 };
 
-/* Like host_propose, but pace cmd's tenant. t must live until p->on_done, and
- * p->arg is overwritten. If its turn does not come, p completes unexecuted:
- * with TALLY_EBUSY after NODE_WAIT_MS, with TALLY_EINTR if the client of http
- * has left, or with TALLY_ENOQUORUM if the node has stopped serving. API thread
- * only. */
+/* Like host_propose, but pace cmd's tenant, which may make rate requests per
+ * second. t must live until p->on_done, and p->arg is overwritten. If its turn
+ * does not come within NODE_WAIT_MS, or while the client of http is there, p
+ * completes unexecuted with TALLY_EBUSY or TALLY_ENOQUORUM. May renew the
+ * snapshot of host_snapshot. API thread only. */
 int pace_propose(struct host *h, const struct cmd *cmd, struct proposal *p,
-    struct pace_ticket *t, const struct http_req *http) TALLY_MUST_CHECK;
-/* The same for the revert or restore of a job, on any thread. */
+    struct pace_ticket *t, uint64_t rate,
+    const struct http_req *http) TALLY_MUST_CHECK;
+/* The same for a command on a tree, on any thread. Instead of waiting, p
+ * completes unexecuted with TALLY_ERATE. */
 int pace_post(struct host *h, const struct cmd *cmd, struct proposal *p,
     struct pace_ticket *t) TALLY_MUST_CHECK;
 

@@ -2,11 +2,12 @@
 """A tenant with a rate limit cannot occupy the leader with short requests that take long."""
 import contextlib
 import itertools
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tallytest import Cluster, Node, SlowClient, refused, wait_for
+from tallytest import Cluster, Node, SlowClient, refused, response_of, wait_for
 
 THREADS = 4
 RATE = 100000  # which no test reaches
@@ -18,8 +19,8 @@ def cluster(module_sandbox):
     return Cluster(module_sandbox).keep_leader().start()
 
 
-def new_tenant(node):
-    return SlowClient.for_tenant(node.api, node.url(), next(names), rate_per_second_data_limit=RATE)
+def new_tenant(node, rate=RATE):
+    return SlowClient.for_tenant(node.api, node.url(), next(names), rate_per_second_data_limit=rate)
 
 
 def fill(t, batches=16):
@@ -27,6 +28,14 @@ def fill(t, batches=16):
     for n in range(batches):
         keys = [{"op": "set", "key": f"e/{n:x}.{i:x}", "value": ""} for i in range(128)]
         t.must("POST", "txn", {"then": keys})
+
+
+def link(t, count):
+    """Create a value of a megabyte with the names 0, 1, and so on."""
+    t.must("POST", "set?key=0")
+    for n in range(1, count):
+        t.must("POST", f"fs/link?from=0&to={n}")
+    t.must("POST", "fs/truncate?path=0&size=1000000")
 
 
 # Each attack prepares the tenant's data, and returns a function that sends one request.
@@ -41,9 +50,7 @@ def empty_applies(t):
 
 
 def linked_writes(t):
-    t.must("POST", "set?key=0", b"x" * 1000000)
-    for n in range(1, 32):
-        t.must("POST", f"fs/link?from=0&to={n}")
+    link(t, 32)
     times = itertools.count(1)
     return lambda: t.request("POST", "fs/setattr?path=0", {"mtime_ns": str(next(times))})
 
@@ -112,9 +119,53 @@ def test_a_write_that_waits_too_long_is_not_applied(cluster):
         wait_for(lambda: any(r.status != 200 for r in responses))
     for response in responses:
         if response.status != 200:
-            refused(response, "EBUSY", "share of the leader's time")
+            refused(response, "EBUSY", "the leader's time")
     applied = sum(r.status == 200 for r in responses)
     assert greedy.must("POST", "set?key=k").json["revision"] == first + applied + 1
+
+
+def test_a_burst_is_not_admitted_before_its_charge(sandbox):
+    greedy = new_tenant(Node(sandbox).start(), rate=500)
+    link(greedy, 128)
+    with ThreadPoolExecutor(120) as pool:
+        responses = list(pool.map(lambda n: greedy.request("POST", f"fs/unlink?path={n}"), range(120)))
+    assert {r.status for r in responses} == {200, 503}
+    for n, response in enumerate(responses):
+        assert (greedy.request("GET", f"fs/stat?path={n}").status == 404) == (response.status == 200)
+
+
+def test_large_renames_do_not_delay_the_tenants_other_work(cluster):
+    node = cluster.followers()[0]
+    greedy, before = new_tenant(node), delays(node)
+
+    def small_work():
+        first, rounds = len(responses), 0
+        while len(responses) < first + THREADS:
+            greedy.must("POST", "set?key=new")
+            greedy.must("POST", "fs/rename?from=new&to=file")
+            rounds += 1
+        return rounds
+
+    with repeating(exchanges(greedy)) as responses:
+        wait_for(lambda: delays(node) > before)
+        wait_for(lambda: small_work() >= 4 * THREADS)
+
+
+def test_a_delayed_write_is_dropped_when_its_client_closes(cluster):
+    node = cluster.followers()[1]
+    greedy = new_tenant(node)
+
+    def is_dropped():
+        name = next(names)
+        greedy.must("POST", f"set?key={name}/a")
+        greedy.must("GET", f"get?key={name}/a")
+        with greedy.begin("POST", f"fs/rename?from={name}&to={name}.moved") as sock:
+            sock.shutdown(socket.SHUT_WR)
+            return response_of(sock).status == 503 and name
+
+    with repeating(exchanges(greedy)):
+        name = wait_for(is_dropped)
+    greedy.must("GET", f"get?key={name}/a")
 
 
 def test_a_node_stops_while_writes_wait(sandbox):

@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "daemon/api/point.h"
+#include "daemon/consensus/budget.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/user_name.h"
@@ -861,8 +862,20 @@ int undo_send(struct run *r, const struct cmd *cmd, bool needs_space,
 	struct undo *u = r->undo;
 	const unsigned flags = (needs_space ? JOB_NEEDS_SPACE : 0) |
 			       (u->is_paced ? JOB_IS_PACED : 0);
+	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
+	int err;
 
-	return job_undo(&u->job, cmd, flags, out, out_revision, r->msg);
+	while ((err = job_undo(&u->job, cmd, flags, out, out_revision,
+		    r->msg)) == TALLY_ERATE) {
+		if (!job_pause(&u->job, deadline_ms))
+			return budget_explain(
+			    &(struct proposal){
+				.err = TALLY_EBUSY, .limit = WRITE_LIMIT_PACE},
+			    r->msg);
+		if (u->is_abandoned)
+			return TALLY_EINTR;
+	}
+	return err;
 }
 
 /* Obtain the saved result of a revert, with a command that selects nothing. The
