@@ -101,6 +101,15 @@ for size in 16, 12:
         assert f.read()[8:] == b"append".ljust(size - 8, b"\0")
 END
 
+echo "the names of a file expire together, and a revert returns them all"
+tally set brief/a 1
+tally link brief/a brief/b
+tally ttl brief/a 1s
+has_expired() { tally history --all brief | grep -q expir; }
+wait_for has_expired
+tally revert --yes "$(tally history --all brief | awk '/expir/ { print $1; exit }')"
+wait_for is_one_file "$one/keys/brief/a" "$one/keys/brief/b"
+
 echo "a restore retains links, unless it covers only some names"
 a=$one/keys
 echo old >"$a/f"

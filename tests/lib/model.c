@@ -252,25 +252,20 @@ static void model_remove_name(
 	model_touch_parent(m, path);
 }
 
-static void model_set_nlink(
-    struct model *m, struct model_node *n, uint32_t nlink)
+static void model_remove(
+    struct model *m, struct model_node *n, enum fsm_change_kind kind)
 {
-	n->a.nlink = nlink;
+	model_remove_name(m, n, kind);
+	if (n->a.nlink == 1)
+		return;
+	n = model_next_name(m, n->a.ino, NULL);
+	n->a.nlink--;
 	n->a.version++;
 	n->a.revision = m->op_revision;
 	n->a.ctime_ns = m->file_time_ns;
 	model_change(
 	    m, FSM_CHANGE_ATTR, tally_bytes_str(n->path), tally_bytes(NULL, 0));
 	model_spread(m, n, FSM_CHANGE_ATTR);
-}
-
-static void model_remove(
-    struct model *m, struct model_node *n, enum fsm_change_kind kind)
-{
-	model_remove_name(m, n, kind);
-	if (n->a.nlink > 1)
-		model_set_nlink(
-		    m, model_next_name(m, n->a.ino, NULL), n->a.nlink - 1);
 }
 
 static int model_not_a_value(enum tally_kind kind)
@@ -820,12 +815,8 @@ static int model_expire(
 			break;
 		m->tenant = first->tenant;
 		/* It is the first of its names, which all expire. */
-		for (struct model_node *n;
-		     (n = model_next_name(m, first->a.ino, first));)
-			model_remove_name(m, n, FSM_CHANGE_EXPIRE);
-		if (first->a.nlink > 1)
-			model_set_nlink(m, first, 1);
-		model_remove(m, first, FSM_CHANGE_EXPIRE);
+		for (; first; first = model_next_name(m, first->a.ino, first))
+			model_remove_name(m, first, FSM_CHANGE_EXPIRE);
 	}
 	return 0;
 }

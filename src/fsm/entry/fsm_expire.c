@@ -64,32 +64,31 @@ static int expire_due(
 
 /* All names of a file expire together. One by one, each removal would rewrite
  * the remaining ones. */
-static int expire_other_names(
-    struct fsm_ctx *c, struct tally_bytes path, uint64_t ino)
+static int expire_names(struct fsm_ctx *c, uint64_t ino)
 {
 	struct tally_buf copy = tally_buf(SIZE_MAX);
 	struct tally_bytes names, key;
 	int err = query_names(c->txn, ino, &names);
 
-	if (err)
-		return err;
+	if (err || !names.len)
+		return err ? err : TALLY_ECORRUPT;
 	tally_buf_put(&copy, names.p, names.len);
 	names = tally_buf_bytes(&copy);
 	c->defers_links = true;
 	for (err = copy.err; !err && entry_names_take(&names, &key);) {
-		const struct tally_bytes other = entry_key_path(key);
+		const struct tally_bytes path = entry_key_path(key);
 		struct fsm_entry cur;
 
-		if (tally_bytes_eq(other, path))
-			continue;
-		err = fsm_load(c, other, &cur);
-		if (!err && cur.exists && cur.e.ino == ino)
+		err = fsm_load(c, path, &cur);
+		if (!err && (!cur.exists || cur.e.ino != ino))
+			err = TALLY_ECORRUPT;
+		if (!err)
 			err = fsm_remove_and_prune(
-			    c, other, &cur, FSM_CHANGE_EXPIRE);
+			    c, path, &cur, FSM_CHANGE_EXPIRE);
 	}
 	c->defers_links = false;
 	tally_buf_fini(&copy);
-	return err ? err : fsm_links_recount(c, ino);
+	return err;
 }
 
 /* Remove an entry that the expiry index has selected. A directory that still
@@ -102,15 +101,14 @@ static int expire_entry(struct fsm_ctx *c, struct tally_bytes path)
 	struct entry e;
 	int err = fsm_load(c, path, &cur);
 
-	if (!err && cur.exists && cur.e.links &&
-	    !(err = expire_other_names(c, path, cur.e.ino)))
-		err = fsm_load(c, path, &cur);
 	if (!err && !cur.exists)
 		err = TALLY_ECORRUPT; /* index without its entry */
 	if (err)
 		return err;
 	if (c->space == TALLY_SPACE_EVENTS)
 		return fsm_event_expire(c, path);
+	if (cur.e.links)
+		return expire_names(c, cur.e.ino);
 	if (cur.e.kind == TALLY_KIND_DIR && path.len)
 		err = fsm_has_children(c, path, &has_children);
 	if (err || !has_children)

@@ -12,7 +12,7 @@
  * other names. Each name is charged to the quota, and has its own changes in
  * the feed and the history. A revert or restore sets c->defers_links, changes
  * the names one by one, and then calls fsm_links_recount (undo_link.c).
- * So does expiry. */
+ * Expiry sets it to remove all names at once. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"

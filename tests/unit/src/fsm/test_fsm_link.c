@@ -169,7 +169,7 @@ START_TEST(the_names_of_a_file_expire_together)
 	op.expire.max_entries = NAMES;
 	ck_assert_int_eq(run(op), 0);
 	ck_assert_uint_eq(tfsm_state(&f).entries, 0);
-	ck_assert_uint_le(tfsm_state(&f).change_count - changes, NAMES + 1);
+	ck_assert_uint_eq(tfsm_state(&f).change_count - changes, NAMES);
 }
 END_TEST
 
