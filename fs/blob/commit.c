@@ -109,6 +109,23 @@ static bool is_stored_empty(const struct blob *b)
 	return b->base && !b->base->attr.size;
 }
 
+/* Return true if err does not show whether this attempt at a write, or an
+ * earlier one with the same idempotency key, has taken effect. */
+static bool leaves_outcome_open(int err)
+{
+	switch (err) {
+	case TALLY_EUNKNOWN:
+	case TALLY_EINTR:
+	case TALLY_ENOQUORUM:
+	case TALLY_EBUSY:
+	case TALLY_ERATE:
+	case TALLY_ENOMEM:
+		return true;
+	default:
+		return false;
+	}
+}
+
 static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
@@ -144,7 +161,7 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	b->is_in_doubt |= err == TALLY_EUNKNOWN || err == TALLY_EINTR;
 	/* Until the outcome is known, a retry needs the same idempotency key,
 	 * or it could append the same bytes again. */
-	if (!remote_leaves_outcome_open(err))
+	if (!leaves_outcome_open(err))
 		b->commit_id[0] = '\0';
 	b->is_in_doubt &= b->commit_id[0] != '\0';
 	return entry_check(fs, c, n, &at, err);

@@ -563,9 +563,14 @@ bool remote_await_retry(const struct caller *c, int err)
 
 	if (!r || c->no_wait)
 		return false;
-	if (err != TALLY_EAGAIN && err != TALLY_ENOQUORUM &&
-	    err != TALLY_EUNKNOWN && err != TALLY_EBUSY && err != TALLY_ERATE)
+	/* A busy node has been asked for almost REMOTE_AWAY_MS by now. */
+	if (err == TALLY_EBUSY || err == TALLY_ERATE) {
+		if (caller_must_stop(c))
+			return false;
+	} else if (err != TALLY_EAGAIN && err != TALLY_ENOQUORUM &&
+		   err != TALLY_EUNKNOWN) {
 		return false;
+	}
 	/* Leave some workers for interrupts and for requests that are local. */
 	retries = r->waiting++ < REMOTE_WAITING_MAX && await_daemon(r, c);
 	r->waiting--;
@@ -719,6 +724,13 @@ int remote_run_fresh(struct remote *r, struct caller *c,
 		fresh.linearizable = fresh.once = true;
 		fresh.deadline_ms = FRESH_DEADLINE_MS;
 		err = remote_run(r, c, &fresh, a);
+		/* The node is healthy, so the result must still be current. */
+		if (err == TALLY_ERATE) {
+			fresh = *call;
+			fresh.linearizable = true;
+			c->msg.text[0] = '\0';
+			return remote_run(r, c, &fresh, a);
+		}
 		if (err != TALLY_EAGAIN && err != TALLY_EUNKNOWN)
 			return err;
 		r->local_until_ms = tally_clock_mono_ms() + FRESH_PAUSE_MS;
@@ -1179,19 +1191,4 @@ uint64_t remote_epoch(struct remote *r)
 void remote_changed(struct remote *r)
 {
 	r->epoch++;
-}
-
-bool remote_leaves_outcome_open(int err)
-{
-	switch (err) {
-	case TALLY_EUNKNOWN:
-	case TALLY_EINTR:
-	case TALLY_ENOQUORUM:
-	case TALLY_EBUSY:
-	case TALLY_ERATE:
-	case TALLY_ENOMEM:
-		return true;
-	default:
-		return false;
-	}
 }

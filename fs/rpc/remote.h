@@ -181,9 +181,6 @@ unsigned remote_grace_s(struct remote *r);
 /* A counter that increases with every write and every remote_changed(). */
 uint64_t remote_epoch(struct remote *r);
 void remote_changed(struct remote *r);
-/* Return true if err does not show whether this attempt at a write, or an
- * earlier one with the same idempotency key, has taken effect. */
-bool remote_leaves_outcome_open(int err);
 
 struct remote_usage {
 	uint64_t used, free;

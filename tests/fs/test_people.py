@@ -295,6 +295,19 @@ def test_clients_wait_for_a_rate_limit(small_host, client):
     wait_for(reaches_the_limit)
 
 
+def test_blobs_on_a_mount_wait_for_a_rate_limit(small_host):
+    host = small_host()
+    host.node.tally("limits", "rate=10")
+
+    def reaches_the_limit():
+        top = f"blobs/team/{next(numbers)}"
+        result = host.shell(ANN, f"mkdir {top}; cd {top}; for n in 1 2 3 4 5; do echo $n >$n; done; cat *")
+        assert result.out.split() == list("12345")
+        return "request rate limit reached" in host.node.log()
+
+    wait_for(reaches_the_limit)
+
+
 # --- Authors
 
 @pytest.mark.parametrize("client", CLIENTS)
