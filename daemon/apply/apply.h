@@ -66,7 +66,7 @@ struct proposal {
 	struct cmd_result result; /* valid if err is 0 */
 	int64_t since_ms;         /* monotonic, when it was queued */
 	struct proposal_times times;
-	int64_t executed_ns; /* by the leader, in all attempts; also with err */
+	int64_t cost_ns; /* to the leader, in all attempts; also with err */
 	struct cmd_effect effect; /* estimated by node_propose */
 	enum write_limit limit;   /* the cause of err, or of a delay */
 	uint64_t limit_bytes;     /* with err: that limit on the leader */

@@ -153,28 +153,43 @@ static void group_lose(struct apply_group *g)
 
 /* The progress through the batch of the running entry. */
 struct batch_cursor {
+	const struct fsm *fsm;
 	struct list *next; /* proposal; NULL without a batch */
 	int64_t since_ns;  /* when its execution began */
+	uint64_t written;  /* fsm_written_bytes at that time */
 };
+
+/* Return the cost of the command that has just ended. Its bytes are committed
+ * later, together with those of others, so their time can only be estimated. */
+static int64_t take_cost_ns(struct batch_cursor *at)
+{
+	enum { NS_PER_BYTE = 4 };
+	const int64_t now_ns = tally_clock_mono_ns();
+	const uint64_t written = fsm_written_bytes(at->fsm);
+	const int64_t cost_ns = MAX(now_ns - at->since_ns,
+	    (int64_t)(written - at->written) * NS_PER_BYTE);
+
+	at->since_ns = now_ns;
+	at->written = written;
+	return cost_ns;
+}
 
 static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 {
 	struct batch_cursor *at = arg;
 	struct proposal *p;
-	int64_t now_ns;
 
 	(void)op;
 	if (!at->next) { /* proposed by another node, or delivered before */
 		cmd_result_fini(r);
 		return;
 	}
-	now_ns = tally_clock_mono_ns();
 	p = list_of(at->next, struct proposal, node);
-	p->executed_ns += now_ns - at->since_ns;
+	p->cost_ns += take_cost_ns(at);
 	p->err = 0;
 	cmd_result_fini(&p->result); /* from an attempt that met a full disk */
 	p->result = *r;
-	*at = (struct batch_cursor){at->next->next, now_ns};
+	at->next = at->next->next;
 }
 
 /* Record what the running entry modifies, for the read barrier. */
@@ -263,8 +278,9 @@ static void apply_notify(struct apply *a)
 static int apply_run(struct apply *a, struct apply_entry *e)
 {
 	const struct tally_bytes data = tally_bytes(e->data, e->len);
-	struct batch_cursor at = {
-	    e->batch ? e->batch->proposals.next : NULL, tally_clock_mono_ns()};
+	struct batch_cursor at = {.fsm = a->fsm,
+	    .next = e->batch ? e->batch->proposals.next : NULL,
+	    .since_ns = tally_clock_mono_ns()};
 	struct store_txn *t = a->group.txn;
 	int err;
 

@@ -175,7 +175,7 @@ static void forward_read(struct cluster_message *m, struct tally_bytes body)
 
 		if (bad || !msg_stages_decode(&in, &stages))
 			continue;
-		pr->executed_ns += (int64_t)stages.executed_us * NS_PER_US;
+		pr->cost_ns += (int64_t)stages.cost_us * NS_PER_US;
 		if (!pr->err)
 			forward_place_stages(&pr->times, &stages, now_ns);
 	}
@@ -452,7 +452,7 @@ static void received_reply(struct cluster_received *t)
 		    .replicate_us = elapsed_us(at->submit_ns, at->commit_ns),
 		    .wait_us = elapsed_us(at->commit_ns, at->apply_ns),
 		    .apply_us = elapsed_us(at->apply_ns, at->applied_ns),
-		    .executed_us = elapsed_us(0, pr->executed_ns)};
+		    .cost_us = elapsed_us(0, pr->cost_ns)};
 
 		msg_stages_encode(&stages, &body);
 	}

@@ -15,10 +15,11 @@
 enum {
 	FREE_MS = 1,   /* of each write; the rate bounds that part */
 	SLOWDOWN = 10, /* the charge for one unit of execution time */
-	CREDIT_MS =
-	    10000, /* of charges that an idle tenant need not wait for */
-	/* One large command alone must not make the next write fail. */
-	CHARGE_MAX_MS = CREDIT_MS + NODE_WAIT_MS - 500,
+	/* The charges that an idle tenant need not wait for. */
+	CREDIT_MS = 10000,
+	/* Less than a client's default timeout, so that one large rename after
+	 * another is delayed, but does not fail. */
+	CHARGE_MAX_MS = 7000,
 	/* The window is what the rate admits during a slow commit. */
 	WINDOW_MS = 10,
 	WINDOW_MIN = 4,
@@ -89,8 +90,7 @@ static bool is_in_debt(
 
 static void charge(struct account *a, const struct pace_ticket *t)
 {
-	const int64_t excess_ns =
-	    t->proposal->executed_ns - FREE_MS * NS_PER_MS;
+	const int64_t excess_ns = t->proposal->cost_ns - FREE_MS * NS_PER_MS;
 	const int64_t now_ns = tally_clock_mono_ns();
 
 	if (excess_ns <= 0)

@@ -77,6 +77,11 @@ bool fsm_is_spent(const struct fsm *f)
 		   MIN(EFFECT_HISTORY_MAX, fsm_history_records_max(f));
 }
 
+uint64_t fsm_written_bytes(const struct fsm *f)
+{
+	return f->meter.writes + f->meter.history_bytes;
+}
+
 int fsm_savepoint(struct fsm_ctx *c)
 {
 	int err = fsm_history_flush(c);

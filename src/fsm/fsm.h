@@ -88,6 +88,10 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
  * executing or has failed on; 0 during the work for the whole entry. */
 extern _Thread_local volatile uint32_t fsm_position;
 
+/* Return the bytes of records and history that the running entry has written
+ * so far; see effect.h. */
+uint64_t fsm_written_bytes(const struct fsm *f);
+
 /* Return a local counter that increases whenever a wait is granted or a session
  * ends. */
 uint64_t fsm_lock_events(const struct fsm *f);

@@ -110,6 +110,16 @@ def test_reverts_are_charged(cluster):
     pytest.fail("the tenant was never delayed")
 
 
+def test_written_bytes_are_charged(sandbox):
+    """They take longer to commit and to expire than to execute."""
+    node = Node(sandbox).start()
+    greedy = new_tenant(node)
+    link(greedy, 128)
+    for n in range(2):
+        greedy.must("POST", "fs/setattr?path=0", {"mtime_ns": str(n)})
+    assert delays(node)
+
+
 def test_a_write_that_waits_too_long_is_not_applied(cluster):
     node = cluster.followers()[0]
     greedy = new_tenant(node)

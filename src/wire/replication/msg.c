@@ -728,7 +728,7 @@ void msg_stages_encode(const struct msg_stages *m, struct tally_buf *out)
 	tally_buf_le32(out, m->replicate_us);
 	tally_buf_le32(out, m->wait_us);
 	tally_buf_le32(out, m->apply_us);
-	tally_buf_le32(out, m->executed_us);
+	tally_buf_le32(out, m->cost_us);
 }
 
 bool msg_stages_decode(struct tally_reader *in, struct msg_stages *out)
@@ -736,7 +736,7 @@ bool msg_stages_decode(struct tally_reader *in, struct msg_stages *out)
 	out->replicate_us = rd_le32(in);
 	out->wait_us = rd_le32(in);
 	out->apply_us = rd_le32(in);
-	out->executed_us = rd_le32(in);
+	out->cost_us = rd_le32(in);
 	return !in->bad;
 }
 

@@ -302,7 +302,7 @@ void msg_when_decode(struct tally_reader *in, struct cmd_result *result);
  * once per element. Decoding returns false if they are absent. */
 struct msg_stages {
 	uint32_t replicate_us, wait_us, apply_us; /* of its last entry */
-	uint32_t executed_us; /* of the operation alone, in all its entries */
+	uint32_t cost_us; /* of the operation alone; see struct proposal */
 };
 void msg_stages_encode(const struct msg_stages *m, struct tally_buf *out);
 bool msg_stages_decode(struct tally_reader *in, struct msg_stages *out);
