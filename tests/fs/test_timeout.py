@@ -16,6 +16,7 @@ from tallytest.files import (APPEND, CREATE, assert_same, fails, fork, get, is_r
 from tallytest.mount import CHUNK, Mount, start_remote, tls_cluster
 
 CROWD = 100  # more than a mount usually has workers
+THROTTLED = 25  # more writes than a rate of 1 admits within the default timeout
 SS_DISABLE = 2
 HARMLESS = signal.SIGCHLD, signal.SIGWINCH, signal.SIGURG, signal.SIGUSR1, signal.SIGPROF
 
@@ -177,6 +178,34 @@ def test_calls_wait_out_an_outage(sandbox, kind):
     for path, content in expected.items():
         assert_same(get(f"{mount}/{path}"), content)
     assert (int(get("keys/count")), get("keys/refused")) == (CROWD + 2, b"")
+
+
+def test_calls_wait_out_a_rate_limit_unless_they_are_signalled(sandbox):
+    def append(fd):
+        with signal_stream(signal.SIGALRM):
+            result = outcome(os.write, fd, b"line\n")
+        os._exit({5: 0, "EBUSY": errno.EBUSY}[result])
+
+    cluster = tls_cluster(sandbox, 1).start()
+    node = cluster.leader()
+    mount = start_remote(sandbox, cluster, "mount", "timeout=1h", node=node)
+    patient, impatient = Callers(sandbox), Callers(sandbox)
+    for n in range(THROTTLED):
+        patient.add(f"{mount}/keys/patient{n}", APPEND, finish(b"line\n"))
+        impatient.add(f"{mount}/keys/impatient{n}", APPEND, append)
+    node.tally("limits", "rate=1")
+    # The limit applies once the node has committed its store, which a read of it awaits.
+    node.tally("limits")
+    patient.release()
+    impatient.release()
+    results = [reap(pid) for pid in impatient.pids]
+    assert set(results) - {0} == {errno.EBUSY}
+    assert any(map(is_running, patient.pids))
+    node.tally("limits", "rate=100000")
+    join(*patient.pids)
+    for n, result in enumerate(results):
+        assert get(f"{mount}/keys/patient{n}") == b"line\n"
+        assert get(f"{mount}/keys/impatient{n}") == (b"" if result else b"line\n")
 
 
 def test_write_is_not_repeated_after_its_result_was_evicted(sandbox, node):
