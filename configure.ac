@@ -6,8 +6,10 @@ AC_CONFIG_MACRO_DIR([contrib/m4])
 AC_CONFIG_HEADERS([config.h])
 AM_INIT_AUTOMAKE([1.16 foreign subdir-objects tar-pax dist-xz no-dist-gzip -Wall -Werror])
 AM_SILENT_RULES([yes])
+TALLY_FIND_CC
 AC_PROG_CC
 AC_USE_SYSTEM_EXTENSIONS
+TALLY_C23
 AC_SYS_LARGEFILE
 AM_PROG_AR
 AC_PROG_RANLIB

@@ -570,7 +570,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	return 0;
 }
 
-_Noreturn static void main_exit(int status, const struct tally_errmsg *msg)
+[[noreturn]] static void main_exit(int status, const struct tally_errmsg *msg)
 {
 	char line[sizeof("tallyd: \n") + sizeof(msg->text)];
 
@@ -583,7 +583,7 @@ _Noreturn static void main_exit(int status, const struct tally_errmsg *msg)
 	_exit(status);
 }
 
-_Noreturn static void main_fail(const struct tally_errmsg *msg)
+[[noreturn]] static void main_fail(const struct tally_errmsg *msg)
 {
 	main_exit(EXIT_CANNOT, msg);
 }

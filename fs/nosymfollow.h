@@ -5,8 +5,6 @@
 #ifndef TALLY_FS_NOSYMFOLLOW_H
 #define TALLY_FS_NOSYMFOLLOW_H
 
-#include <stdbool.h>
-
 /* Keep the kernel from following symbolic links in the mount at path. If it
  * is_new, and so not yet in use, this also covers its copies in other mount
  * namespaces. Sends no request to the mount. Needs CAP_SYS_ADMIN and Linux

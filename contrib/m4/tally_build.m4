@@ -6,6 +6,23 @@ AC_DEFUN([TALLY_FLAG], [AS_VAR_PUSHDEF([ok], [tally_cv_flag_$2])
     CFLAGS=$tally_save])
   AS_VAR_IF([ok], [yes], [AS_VAR_APPEND([$1], [" $2"])])
   AS_VAR_POPDEF([ok])])
+# TALLY_CC_IS_CURRENT(COMMAND): a shell condition. contrib/setup has the same versions.
+AC_DEFUN([TALLY_CC_IS_CURRENT],
+  [printf '%s\n' '@%:@if __GNUC__ < 16 && __clang_major__ < 22' '@%:@error' '@%:@endif' |
+    $1 -E - >/dev/null 2>&1])
+# Unless CC is set, take the first compiler that is recent enough.
+AC_DEFUN([TALLY_FIND_CC], [
+  AS_IF([test -z "$CC" && test -z "$host_alias"], [
+    for tally_cc in gcc gcc-16 cc clang clang-22; do
+      AS_IF([TALLY_CC_IS_CURRENT([$tally_cc])], [CC=$tally_cc; break])
+    done])])
+# Select C23. The code expects an initializer to clear all of a union, which GCC does only on
+# request since version 15; Clang always does.
+AC_DEFUN([TALLY_C23], [
+  AS_IF([TALLY_CC_IS_CURRENT([$CC])], [], [AC_MSG_ERROR([$CC is too old; GCC 16 or Clang 22 is required.
+Name one with CC=. On Debian, run contrib/setup to install one.])])
+  CC="$CC -std=gnu23"
+  TALLY_FLAG([CC], [-fzero-init-padding-bits=all])])
 # TALLY_PREFER_STATIC(VAR, LIBS): set VAR to LIBS, with static libraries in place of the shared
 # ones where the compiler finds them. libuv calls its own libuv_a.a.
 AC_DEFUN([TALLY_PREFER_STATIC], [
@@ -35,6 +52,8 @@ AC_DEFUN([TALLY_WARNINGS], [
     -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition -Wwrite-strings -Wcast-qual -Wcast-align
     -Wswitch-enum -Wimplicit-fallthrough -Wnull-dereference -Wlogical-op -Wduplicated-cond -Wdate-time
     -fno-common -fstack-protector-strong], [TALLY_FLAG([WARN_CFLAGS], F)])
+  dnl Only C++ deprecates this.
+  AC_CHECK_DECL([__clang__], [WARN_CFLAGS="$WARN_CFLAGS -Wno-enum-float-conversion"])
   AS_VAR_IF([enable_werror], [yes], [WERROR=-Werror])
   AC_SUBST([WERROR])
   AC_SUBST([WARN_CFLAGS])])
@@ -72,7 +91,7 @@ AC_DEFUN([TALLY_FUZZ], [
     FUZZ_FLAGS="-fsanitize=fuzzer"
     SAN_FLAGS="$SAN_FLAGS -fsanitize=fuzzer-no-link"
     tally_save=$CFLAGS; CFLAGS="$CFLAGS -fsanitize=fuzzer-no-link"
-    AC_LINK_IFELSE([AC_LANG_PROGRAM()], [], [AC_MSG_ERROR([--enable-fuzz needs clang: configure with CC=clang])])
+    AC_LINK_IFELSE([AC_LANG_PROGRAM()], [], [AC_MSG_ERROR([--enable-fuzz needs Clang: configure with CC=clang-22])])
     CFLAGS=$tally_save])
   AM_CONDITIONAL([FUZZ], [test "x$enable_fuzz" != xno])
   AC_SUBST([FUZZ_FLAGS])])

@@ -60,8 +60,8 @@ struct write {
 
 /* --- Refusals */
 
-_Static_assert(FSM_RENAME_ENTRIES_MAX == 100000 &&
-		   FSM_RENAME_BYTES_MAX == 64 << 20 && ENTRY_NAMES_MAX == 128,
+static_assert(FSM_RENAME_ENTRIES_MAX == 100000 &&
+		  FSM_RENAME_BYTES_MAX == 64 << 20 && ENTRY_NAMES_MAX == 128,
     "refusal_text names these limits");
 
 static const char *refusal_text(const struct request *r, int err)

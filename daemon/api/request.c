@@ -84,7 +84,7 @@ void request_finish(struct request *r, int err)
 	request_unref(r);
 }
 
-_Static_assert((int)HTTP_KEY_ID_LEN == (int)APIKEY_ID_LEN,
+static_assert((int)HTTP_KEY_ID_LEN == (int)APIKEY_ID_LEN,
     "connections are labelled with key IDs");
 
 void request_count(struct request *r)

@@ -31,7 +31,7 @@
 #include "daemon/util/cluster_clock.h"
 #include "fsm/history/history.h"
 
-_Static_assert(
+static_assert(
     sizeof(struct access) <= HTTP_CONTEXT_MAX, "each connection holds a copy");
 
 struct supervisor {

@@ -18,7 +18,6 @@
 #ifndef TALLY_DAEMON_APPLY_APPLY_H
 #define TALLY_DAEMON_APPLY_APPLY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

@@ -90,7 +90,7 @@ enum {
 
 /* End the process (invariant 3). The next one replays the log, after it has
  * verified the files if they are suspect. */
-static _Noreturn void apply_die(struct apply *a, int err)
+[[noreturn]] static void apply_die(struct apply *a, int err)
 {
 	if (err == TALLY_ECORRUPT)
 		restart_now(

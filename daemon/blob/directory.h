@@ -16,7 +16,6 @@
 #ifndef TALLY_DAEMON_BLOB_DIRECTORY_H
 #define TALLY_DAEMON_BLOB_DIRECTORY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

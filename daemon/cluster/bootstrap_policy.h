@@ -16,7 +16,6 @@
 #ifndef TALLY_DAEMON_CLUSTER_BOOTSTRAP_POLICY_H
 #define TALLY_DAEMON_CLUSTER_BOOTSTRAP_POLICY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Members contact the address of a missing member several times within this. */

@@ -8,7 +8,6 @@
 #ifndef TALLY_DAEMON_CLUSTER_CLUSTER_H
 #define TALLY_DAEMON_CLUSTER_CLUSTER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/apply/apply.h"

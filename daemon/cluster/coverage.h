@@ -31,7 +31,6 @@
 #ifndef TALLY_DAEMON_CLUSTER_COVERAGE_H
 #define TALLY_DAEMON_CLUSTER_COVERAGE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

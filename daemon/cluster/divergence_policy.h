@@ -25,7 +25,6 @@
 #ifndef TALLY_DAEMON_CLUSTER_DIVERGENCE_POLICY_H
 #define TALLY_DAEMON_CLUSTER_DIVERGENCE_POLICY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum cluster_hash { PEER_HASH_UNKNOWN, PEER_HASH_AGREES, PEER_HASH_DIFFERS };

@@ -22,7 +22,7 @@ enum {
 	FAILURES_MAX = 3, /* then a job no longer waits for the member */
 };
 
-_Static_assert(KEYRING_OLD_MAX < (int)TRANSPORT_SECRETS_MAX, "secrets");
+static_assert(KEYRING_OLD_MAX < (int)TRANSPORT_SECRETS_MAX, "secrets");
 
 /* What is known about another member. */
 struct member {

@@ -82,7 +82,7 @@ static void status_members(
 
 static void status_alarms(struct msg_status *m)
 {
-	_Static_assert(
+	static_assert(
 	    (int)ALARM_MESSAGE_MAX == MSG_ALARM_TEXT_MAX, "alarm size");
 
 	for (enum alarm_kind kind = 0;

@@ -7,7 +7,6 @@
 #ifndef TALLY_DAEMON_CONF_CONF_H
 #define TALLY_DAEMON_CONF_CONF_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

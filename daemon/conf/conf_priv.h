@@ -5,8 +5,6 @@
 #ifndef TALLY_DAEMON_CONF_CONF_PRIV_H
 #define TALLY_DAEMON_CONF_CONF_PRIV_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "daemon/conf/conf.h"
 

@@ -7,7 +7,6 @@
 #ifndef TALLY_DAEMON_CONF_SECRET_H
 #define TALLY_DAEMON_CONF_SECRET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

@@ -6,7 +6,6 @@
 
 #include "daemon/consensus/adapter.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -51,7 +50,7 @@ int adapter_err(int raft)
 	}
 }
 
-_Noreturn void adapter_die(struct adapter *s, const char *what)
+[[noreturn]] void adapter_die(struct adapter *s, const char *what)
 {
 	/* libraft reports the cause only as text. */
 	if (strcasestr(what, "no such file"))

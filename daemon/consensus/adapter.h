@@ -30,7 +30,6 @@
 #include <pthread.h>
 #include <raft.h>
 #include <raft/uv.h>
-#include <stdbool.h>
 
 #include "base/err.h"
 #include "base/list.h"
@@ -132,7 +131,7 @@ int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
 /* Finish a step of libraft, and call on_step. */
 void adapter_step(struct adapter *s);
 /* End the process, because the operation `what` on the log has failed. */
-_Noreturn void adapter_die(struct adapter *s, const char *what);
+[[noreturn]] void adapter_die(struct adapter *s, const char *what);
 /* Expire the election timer, so that a voter starts a pre-vote now. Not for the
  * leader. */
 void adapter_campaign(struct adapter *s);

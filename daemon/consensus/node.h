@@ -7,7 +7,6 @@
 #ifndef TALLY_DAEMON_CONSENSUS_NODE_H
 #define TALLY_DAEMON_CONSENSUS_NODE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/apply/apply.h"

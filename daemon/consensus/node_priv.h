@@ -60,9 +60,9 @@ enum {
 	    MSG_ADDRESS_MAX + 48 + MSG_NAME_MAX, /* includes the id prefix */
 };
 
-_Static_assert((int)MSG_ROLE_STANDBY == RAFT_STANDBY &&
-		   (int)MSG_ROLE_VOTER == RAFT_VOTER &&
-		   (int)MSG_ROLE_SPARE == RAFT_SPARE,
+static_assert((int)MSG_ROLE_STANDBY == RAFT_STANDBY &&
+		  (int)MSG_ROLE_VOTER == RAFT_VOTER &&
+		  (int)MSG_ROLE_SPARE == RAFT_SPARE,
     "roles are converted by casting");
 
 /* Work for the Raft thread. run frees the task. */

@@ -13,7 +13,7 @@
 #include "base/mem.h"
 
 /* configure checks this too, but does not run again after an upgrade. */
-_Static_assert(RAFT_VERSION_NUMBER == 2201, "libraft 0.22.1 is required");
+static_assert(RAFT_VERSION_NUMBER == 2201, "libraft 0.22.1 is required");
 
 /* --- loading */
 

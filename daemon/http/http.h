@@ -12,7 +12,6 @@
 #ifndef TALLY_DAEMON_HTTP_HTTP_H
 #define TALLY_DAEMON_HTTP_HTTP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -7,8 +7,6 @@
 #ifndef TALLY_DAEMON_HTTP_MULTIPART_H
 #define TALLY_DAEMON_HTTP_MULTIPART_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "wire/path.h"
 

@@ -6,8 +6,6 @@
 #ifndef TALLY_DAEMON_HTTP_WEBSOCKET_H
 #define TALLY_DAEMON_HTTP_WEBSOCKET_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "base/err.h"
 #include "daemon/http/http.h"

@@ -8,9 +8,7 @@
 
 #include <dirent.h>
 #include <inttypes.h>
-#include <stdalign.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -66,14 +64,14 @@ const struct metrics_bounds metrics_hist_bounds[METRICS_H_N] = {
 static const char *const metrics_categories[METRICS_CATEGORIES] = {
     "values", "cache", "events", "subscriptions", "blobs", "system"};
 
-_Static_assert(METRICS_BOUNDS_N(metrics_bounds_latency) < METRICS_BUCKETS_MAX &&
-		   METRICS_BOUNDS_N(metrics_bounds_group) < METRICS_BUCKETS_MAX,
+static_assert(METRICS_BOUNDS_N(metrics_bounds_latency) < METRICS_BUCKETS_MAX &&
+		  METRICS_BOUNDS_N(metrics_bounds_group) < METRICS_BUCKETS_MAX,
     "the +Inf bucket must fit");
-_Static_assert((int)METRIC_OPS_SYSTEM - (int)METRIC_OPS_VALUES ==
-		   (int)METRICS_SYSTEM - (int)METRICS_VALUES,
+static_assert((int)METRIC_OPS_SYSTEM - (int)METRIC_OPS_VALUES ==
+		  (int)METRICS_SYSTEM - (int)METRICS_VALUES,
     "operation counters must be in category order");
-_Static_assert((int)METRIC_RATE_SYSTEM - (int)METRIC_RATE_VALUES ==
-		   (int)METRICS_SYSTEM - (int)METRICS_VALUES,
+static_assert((int)METRIC_RATE_SYSTEM - (int)METRIC_RATE_VALUES ==
+		  (int)METRICS_SYSTEM - (int)METRICS_VALUES,
     "rate limit counters must be in category order");
 
 void metrics_init(tally_nsec real_ns)

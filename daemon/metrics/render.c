@@ -6,7 +6,6 @@
 #include "daemon/metrics/metrics_priv.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

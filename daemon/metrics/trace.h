@@ -7,8 +7,6 @@
 #ifndef TALLY_DAEMON_METRICS_TRACE_H
 #define TALLY_DAEMON_METRICS_TRACE_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/clock.h"
 

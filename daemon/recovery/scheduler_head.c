@@ -31,9 +31,9 @@
 enum { PROPOSE_MS = 3000, PROPOSE_URGENT_MS = 250, RECORD_MS = 2000 };
 enum { ROWS_MAX = LOCATION_KINDS + 2 }; /* in one proposal */
 
-_Static_assert((int)HEAD_BACKUP_LEN == BACKUP_ID_LEN, "backup ID");
-_Static_assert((int)HEAD_KEY_ID_LEN == CRYPT_ID_LEN, "key ID");
-_Static_assert((int)HEAD_LOCATION_LEN == MARKER_ID_LEN, "path ID");
+static_assert((int)HEAD_BACKUP_LEN == BACKUP_ID_LEN, "backup ID");
+static_assert((int)HEAD_KEY_ID_LEN == CRYPT_ID_LEN, "key ID");
+static_assert((int)HEAD_LOCATION_LEN == MARKER_ID_LEN, "path ID");
 
 /* --- Reading the table */
 

@@ -14,7 +14,6 @@
 #ifndef TALLY_DAEMON_REPAIR_INSPECT_POLICY_H
 #define TALLY_DAEMON_REPAIR_INSPECT_POLICY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/util/restart.h"

@@ -15,8 +15,6 @@
 #ifndef TALLY_DAEMON_REPAIR_QUARANTINE_H
 #define TALLY_DAEMON_REPAIR_QUARANTINE_H
 
-#include <stdbool.h>
-
 #include "base/err.h"
 #include "base/mem.h"
 

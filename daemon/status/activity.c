@@ -44,7 +44,7 @@ struct activity {
 	tally_nsec tenants_since_ns; /* monotonic */
 };
 
-_Static_assert(sizeof(struct activity) <= 100 << 10,
+static_assert(sizeof(struct activity) <= 100 << 10,
     "doc/APPENDIX.md states the memory of the dashboard");
 
 struct activity *activity_new(void)

@@ -34,7 +34,7 @@ static void psk_derive(const uint8_t *secret, struct transport_psk *out)
 	static const char context[crypto_kdf_CONTEXTBYTES + 1] = "tallytls";
 	uint8_t identity[TRANSPORT_IDENTITY_LEN / 2];
 
-	_Static_assert(
+	static_assert(
 	    (int)TRANSPORT_SECRET_LEN == (int)crypto_kdf_KEYBYTES, "kdf");
 	(void)crypto_kdf_derive_from_key(
 	    out->key, sizeof(out->key), 1, context, secret);

@@ -14,7 +14,7 @@
 #include "base/thread.h"
 #include "base/hash.h"
 
-static _Thread_local const struct transport *transport_of_thread;
+static thread_local const struct transport *transport_of_thread;
 
 struct transport_post {
 	struct transport_work work;

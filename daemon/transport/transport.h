@@ -20,7 +20,6 @@
 #ifndef TALLY_DAEMON_TRANSPORT_TRANSPORT_H
 #define TALLY_DAEMON_TRANSPORT_TRANSPORT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

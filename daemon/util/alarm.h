@@ -10,7 +10,6 @@
 #ifndef TALLY_DAEMON_UTIL_ALARM_H
 #define TALLY_DAEMON_UTIL_ALARM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/err.h"

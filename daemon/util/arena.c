@@ -18,7 +18,7 @@ struct arena_block {
 
 void *arena_alloc(struct arena *a, size_t size)
 {
-	const size_t align = _Alignof(max_align_t);
+	const size_t align = alignof(max_align_t);
 	void *p;
 
 	size = (MAX(size, 1) + align - 1) / align * align;

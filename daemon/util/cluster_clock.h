@@ -8,7 +8,6 @@
 #ifndef TALLY_DAEMON_UTIL_CLUSTER_CLOCK_H
 #define TALLY_DAEMON_UTIL_CLUSTER_CLOCK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Clocks that differ by less count as equal. It exceeds the error of

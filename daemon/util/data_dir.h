@@ -5,8 +5,6 @@
 #ifndef TALLY_DAEMON_UTIL_DATA_DIR_H
 #define TALLY_DAEMON_UTIL_DATA_DIR_H
 
-#include <stdbool.h>
-
 #include "base/err.h"
 #include "base/file.h"
 

@@ -14,7 +14,6 @@
 #ifndef TALLY_DAEMON_UTIL_DISK_SPACE_H
 #define TALLY_DAEMON_UTIL_DISK_SPACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -74,7 +74,7 @@ bool disk_watch_is_stalled(void)
  * and removing a name that does not exist blocks on a frozen file system. */
 static void disk_probe_once(void)
 {
-	_Alignas(DISK_BLOCK) char block[DISK_BLOCK];
+	alignas(DISK_BLOCK) char block[DISK_BLOCK];
 	int fd = openat(
 	    disk_probe.dir_fd, "node.json", O_RDONLY | O_DIRECT | O_CLOEXEC);
 

@@ -6,8 +6,6 @@
 #ifndef TALLY_DAEMON_UTIL_DISK_WATCH_H
 #define TALLY_DAEMON_UTIL_DISK_WATCH_H
 
-#include <stdbool.h>
-
 #include "base/err.h"
 
 enum disk_op { DISK_OP_LOG, DISK_OP_STORE, DISK_OP_PROBE, DISK_OPS };

@@ -6,7 +6,6 @@
 #ifndef TALLY_DAEMON_UTIL_NET_H
 #define TALLY_DAEMON_UTIL_NET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

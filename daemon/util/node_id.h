@@ -6,7 +6,6 @@
 #ifndef TALLY_DAEMON_UTIL_NODE_ID_H
 #define TALLY_DAEMON_UTIL_NODE_ID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -7,7 +7,6 @@
 #ifndef TALLY_DAEMON_UTIL_RATE_H
 #define TALLY_DAEMON_UTIL_RATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

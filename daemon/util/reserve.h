@@ -7,7 +7,6 @@
 #ifndef TALLY_DAEMON_UTIL_RESERVE_H
 #define TALLY_DAEMON_UTIL_RESERVE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct reserve;

@@ -41,9 +41,9 @@ static struct {
 	struct sigaction previous[NSIG];
 } restart;
 
-_Thread_local void (*volatile restart_on_crash)(int signum);
+thread_local void (*volatile restart_on_crash)(int signum);
 
-_Noreturn static void restart_abort(const char *reason)
+[[noreturn]] static void restart_abort(const char *reason)
 {
 	tally_log(TALLY_LOG_CRITICAL, "cannot restart; exiting",
 	    F_STR("reason", reason), F_END);

@@ -7,8 +7,6 @@
 #ifndef TALLY_DAEMON_UTIL_RESTART_H
 #define TALLY_DAEMON_UTIL_RESTART_H
 
-#include <stdbool.h>
-
 enum restart_cause {
 	RESTART_NONE,     /* an ordinary start */
 	RESTART_SUSPECT,  /* verify all files, and resume if they are intact */
@@ -33,13 +31,13 @@ void restart_init(char **argv, struct restart *out);
 /* Replace the process. Any thread; async-signal-safe. Aborts instead if
  * restart_init was not called, or if suspicions keep recurring within a minute
  * although the files are intact, which indicates a bug. */
-_Noreturn void restart_now(enum restart_cause cause, const char *reason);
+[[noreturn]] void restart_now(enum restart_cause cause, const char *reason);
 /* Like restart_now with RESTART_SUSPECT, but return if this process has
  * already verified the files for the same reason. */
 void restart_verify(const char *reason);
 /* If set, called in the signal handler when this thread crashes, unless an
  * unreadable page is the cause. It must act on store_is_in_lmdb. */
-extern _Thread_local void (*volatile restart_on_crash)(int signum);
+extern thread_local void (*volatile restart_on_crash)(int signum);
 /* Never return if another thread is restarting the process. Call this before a
  * fatal exit, because no thread can be created during execve(2). */
 void restart_wait(void);

@@ -11,7 +11,6 @@
 #ifndef TALLY_DAEMON_UTIL_SHARE_H
 #define TALLY_DAEMON_UTIL_SHARE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

@@ -6,8 +6,6 @@
 #ifndef TALLY_DAEMON_UTIL_TLS_H
 #define TALLY_DAEMON_UTIL_TLS_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"

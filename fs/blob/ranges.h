@@ -5,7 +5,6 @@
 #ifndef TALLY_FS_BLOB_RANGES_H
 #define TALLY_FS_BLOB_RANGES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #define TALLY_FS_CORE_FS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 

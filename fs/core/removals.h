@@ -9,7 +9,6 @@
 #ifndef TALLY_FS_CORE_REMOVALS_H
 #define TALLY_FS_CORE_REMOVALS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct removals *removals_new(void);

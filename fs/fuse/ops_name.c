@@ -16,6 +16,7 @@
 
 #include <errno.h>
 #include <linux/limits.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -331,8 +332,8 @@ static int64_t to_ns(const struct timespec *t)
 {
 	int64_t ns;
 
-	if (!__builtin_mul_overflow(t->tv_sec, 1000000000, &ns) &&
-	    !__builtin_add_overflow(ns, t->tv_nsec, &ns))
+	if (!ckd_mul(&ns, t->tv_sec, 1000000000) &&
+	    !ckd_add(&ns, ns, t->tv_nsec))
 		return ns;
 	return t->tv_sec < 0 ? -INT64_MAX : INT64_MAX;
 }

@@ -4,7 +4,6 @@
 #include "fs/rpc/outage_log.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "base/hash.h"
 #include "base/log.h"

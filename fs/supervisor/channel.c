@@ -70,9 +70,9 @@ static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
 /* Set in that thread. Its destructor unlocks, because libfuse ends idle threads
  * and cancels the others. */
 static pthread_key_t channel_holder;
-static _Thread_local bool channel_has_turn;
+static thread_local bool channel_has_turn;
 /* Bytes of the last request in the buffer that libfuse reuses for a thread. */
-static _Thread_local size_t channel_used;
+static thread_local size_t channel_used;
 static unsigned channel_misses; /* protected by channel_turn */
 
 static uint32_t channel_u32(const uint8_t *p)

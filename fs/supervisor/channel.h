@@ -10,7 +10,6 @@
 
 #define FUSE_USE_VERSION 312
 #include <fuse_lowlevel.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Call after fuse_session_mount(). Returns 0 or a negative errno. on_release

@@ -116,7 +116,7 @@ static void *dropper_rescue(void *arg)
 	return arg;
 }
 
-static _Noreturn void dropper_main(int socket)
+[[noreturn]] static void dropper_main(int socket)
 {
 	pthread_t rescuer;
 	sigset_t all;

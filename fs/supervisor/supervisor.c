@@ -84,7 +84,7 @@ static bool supervisor_used[SUPERVISOR_INODES_MAX];
 static const char supervisor_fuse_name[] = "tallyfs-fuse";
 static const char supervisor_records_name[] = "tallyfs-records";
 
-static _Thread_local uint64_t supervisor_unique;
+static thread_local uint64_t supervisor_unique;
 
 /* Records are raw structs, so only a build with the same layout can
  * read them. */

@@ -18,7 +18,6 @@
 #ifndef TALLY_FS_SUPERVISOR_SUPERVISOR_H
 #define TALLY_FS_SUPERVISOR_SUPERVISOR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,6 @@
 #ifndef TALLY_FS_UTIL_CALLER_H
 #define TALLY_FS_UTIL_CALLER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

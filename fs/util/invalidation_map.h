@@ -11,7 +11,6 @@
 #ifndef TALLY_FS_UTIL_INVALIDATION_MAP_H
 #define TALLY_FS_UTIL_INVALIDATION_MAP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

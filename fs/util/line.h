@@ -6,8 +6,6 @@
 #ifndef TALLY_FS_UTIL_LINE_H
 #define TALLY_FS_UTIL_LINE_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"

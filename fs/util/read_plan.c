@@ -3,7 +3,6 @@
 
 #include "fs/util/read_plan.h"
 
-#include <stdbool.h>
 #include <sys/param.h>
 
 #include "wire/record/blob.h"

@@ -5,7 +5,6 @@
 #ifndef TALLY_FS_UTIL_SIGNALS_H
 #define TALLY_FS_UTIL_SIGNALS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Return true if /proc shows that no pending signal would kill this thread, or

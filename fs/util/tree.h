@@ -7,7 +7,6 @@
 #ifndef TALLY_FS_UTIL_TREE_H
 #define TALLY_FS_UTIL_TREE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,7 +16,7 @@ enum {
 	AT_CHAIN = 25
 };
 
-_Static_assert(AT_CHAIN + (int)AUDIT_HASH_LEN == STORE_ANCHOR_LEN, "anchor");
+static_assert(AT_CHAIN + (int)AUDIT_HASH_LEN == STORE_ANCHOR_LEN, "anchor");
 
 /* err is the result of reading raw. */
 static int decode(

@@ -10,7 +10,6 @@
 #ifndef TALLY_BASE_BREAKER_H
 #define TALLY_BASE_BREAKER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { BREAKER_THRESHOLD = 5, BREAKER_COOL_DOWN_MS = 5000 };

@@ -7,7 +7,6 @@
 #ifndef TALLY_BASE_BUF_H
 #define TALLY_BASE_BUF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

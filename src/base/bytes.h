@@ -6,7 +6,6 @@
 #ifndef TALLY_BASE_BYTES_H
 #define TALLY_BASE_BYTES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

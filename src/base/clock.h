@@ -6,7 +6,6 @@
 #ifndef TALLY_BASE_CLOCK_H
 #define TALLY_BASE_CLOCK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 typedef int64_t tally_nsec;

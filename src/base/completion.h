@@ -8,7 +8,6 @@
 #define TALLY_BASE_COMPLETION_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "base/clock.h"
 

@@ -10,7 +10,6 @@
 #ifndef TALLY_BASE_DIR_OWNER_H
 #define TALLY_BASE_DIR_OWNER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -5,6 +5,7 @@
 #include "base/duration.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 static const struct {
@@ -34,8 +35,8 @@ static bool take_number(struct tally_bytes *text, uint64_t *out)
 
 	*out = 0;
 	for (size_t i = 0; i < digits.len; i++)
-		if (__builtin_mul_overflow(*out, 10, out) ||
-		    __builtin_add_overflow(*out, digits.p[i] - '0', out))
+		if (ckd_mul(out, *out, 10) ||
+		    ckd_add(out, *out, digits.p[i] - '0'))
 			return false;
 	return digits.len > 0;
 }
@@ -44,7 +45,7 @@ static bool take_number(struct tally_bytes *text, uint64_t *out)
 static bool convert(uint64_t *n, uint64_t from_ms, uint64_t to_ms)
 {
 	if (from_ms >= to_ms)
-		return !__builtin_mul_overflow(*n, from_ms / to_ms, n);
+		return !ckd_mul(n, *n, from_ms / to_ms);
 	if (*n % (to_ms / from_ms))
 		return false;
 	*n /= to_ms / from_ms;
@@ -71,7 +72,7 @@ bool tally_duration_parse(
 		       !tally_bytes_eq(name, tally_bytes_str(units[next].name)))
 			next++;
 		if (next == UNITS || !convert(&n, units[next++].ms, unit) ||
-		    __builtin_add_overflow(sum, n, &sum))
+		    ckd_add(&sum, sum, n))
 			return false;
 	} while (text.len);
 	*out = sum;

@@ -5,7 +5,6 @@
 #ifndef TALLY_BASE_DURATION_H
 #define TALLY_BASE_DURATION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

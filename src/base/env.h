@@ -5,7 +5,6 @@
 #ifndef TALLY_BASE_ENV_H
 #define TALLY_BASE_ENV_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Occupy each standard descriptor that is closed, so that no file or connection

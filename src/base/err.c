@@ -153,7 +153,7 @@ void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
 	tally_redact_string(msg->text);
 }
 
-_Noreturn void tally_panic(const char *file, int line, const char *what)
+[[noreturn]] void tally_panic(const char *file, int line, const char *what)
 {
 	const int sys = errno;
 

@@ -48,6 +48,6 @@ void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
  * validate external input. */
 #define tally_assert(cond)                                                     \
 	((cond) ? (void)0 : tally_panic(__FILE__, __LINE__, #cond))
-_Noreturn void tally_panic(const char *file, int line, const char *what);
+[[noreturn]] void tally_panic(const char *file, int line, const char *what);
 
 #endif

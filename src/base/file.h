@@ -20,7 +20,6 @@
 #define TALLY_BASE_FILE_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 #include <sys/types.h>
 

@@ -79,10 +79,10 @@
 
 /* libarchive.NAME is archive_NAME(3), once libarchive_load() has succeeded. */
 extern struct libarchive {
-#define X(name) __typeof__(archive_##name) *name;
+#define X(name) typeof(archive_##name) *name;
 	LIBARCHIVE_FUNCTIONS(X)
 #undef X
-	__typeof__(archive_errno) *error_number; /* errno is a macro */
+	typeof(archive_errno) *error_number; /* errno is a macro */
 } libarchive;
 
 /* See library_load(). */

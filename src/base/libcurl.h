@@ -23,7 +23,7 @@
 
 /* libcurl.NAME is curl_NAME(3). Valid after libcurl_load() has succeeded. */
 extern struct libcurl {
-#define X(name) __typeof__(curl_##name) *name;
+#define X(name) typeof(curl_##name) *name;
 	LIBCURL_FUNCTIONS(X)
 #undef X
 } libcurl;

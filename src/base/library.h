@@ -8,8 +8,6 @@
 #ifndef TALLY_BASE_LIBRARY_H
 #define TALLY_BASE_LIBRARY_H
 
-#include <stdbool.h>
-
 #include "base/err.h"
 
 struct library_symbol {

@@ -6,7 +6,6 @@
 #ifndef TALLY_BASE_LIST_H
 #define TALLY_BASE_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct list {

@@ -6,7 +6,6 @@
 
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -305,8 +304,8 @@ static char *put_number(char *q, uint64_t v, size_t min_digits)
 /* Return the current time. It is formatted at most once per millisecond. */
 static const char *timestamp(void)
 {
-	static _Thread_local char text[32];
-	static _Thread_local tally_msec formatted_ms;
+	static thread_local char text[32];
+	static thread_local tally_msec formatted_ms;
 	const tally_nsec now = tally_clock_real_ns();
 
 	if (!*text || now / NS_PER_MS != formatted_ms)
@@ -476,7 +475,7 @@ void tally_log_to(enum tally_log_name log, const char *file,
 		log_output_add(level, log == TALLY_LOG_ACCESS, text);
 }
 
-_Noreturn void tally_die(const char *msg, const char *what, int err)
+[[noreturn]] void tally_die(const char *msg, const char *what, int err)
 {
 	tally_log(
 	    TALLY_LOG_CRITICAL, msg, F_STR("what", what), F_ERR(err), F_END);

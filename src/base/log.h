@@ -79,7 +79,7 @@ void tally_log_to(enum tally_log_name log, const char *file,
 	tally_log_to(TALLY_LOG_SECURITY, __FILE__, level, event, __VA_ARGS__)
 /* Log a critical error and abort. The next start recovers as after
  * any crash. */
-_Noreturn void tally_die(const char *msg, const char *what, int err);
+[[noreturn]] void tally_die(const char *msg, const char *what, int err);
 
 /* Validate a comma-separated list of LEVEL and MODULE=LEVEL, in any case.
  * Returns 0, or TALLY_EINVAL with a message that begins with "must". */

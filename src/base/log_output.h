@@ -16,8 +16,6 @@
 #ifndef TALLY_BASE_LOG_OUTPUT_H
 #define TALLY_BASE_LOG_OUTPUT_H
 
-#include <stdbool.h>
-
 #include "base/log.h"
 
 /* Open "stderr", "stdout" or the file with that path, and start the writer.

@@ -63,7 +63,7 @@
 /* openssl.NAME is NAME(3ssl), once openssl_load() has succeeded. NAME may also
  * be a macro that calls one of these. */
 extern struct openssl {
-#define X(name) __typeof__(name) *name;
+#define X(name) typeof(name) *name;
 	OPENSSL_FUNCTIONS(X)
 #undef X
 } openssl;

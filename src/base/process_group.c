@@ -177,7 +177,7 @@ static void guard_collect(pid_t id, int fd)
 }
 
 /* Supervise the command id until the caller dies, and then end the command. */
-static _Noreturn void guard_main(
+[[noreturn]] static void guard_main(
     pid_t id, int fd, pid_t caller, unsigned kill_ms)
 {
 	struct process_group g = {.id = id, .guard = getpid()};
@@ -248,7 +248,7 @@ static void fork_command(
 	guard_main(id, STDIN_FILENO, caller, kill_ms);
 }
 
-static _Noreturn void execute(char **argv)
+[[noreturn]] static void execute(char **argv)
 {
 	(void)execvp(argv[0], argv);
 	(void)fprintf(stderr, "tally: %s: %s\n", argv[0], strerror(errno));

@@ -7,7 +7,6 @@
 #define TALLY_BASE_PROCESS_GROUP_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/clock.h"

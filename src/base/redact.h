@@ -6,7 +6,6 @@
 #ifndef TALLY_BASE_REDACT_H
 #define TALLY_BASE_REDACT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Replace each API key, and the user and password of each URL, with asterisks.

@@ -10,7 +10,6 @@
 #ifndef TALLY_BASE_TEST_HOOKS_H
 #define TALLY_BASE_TEST_HOOKS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Declare that len bytes of a reused buffer are released. A test build

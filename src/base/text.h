@@ -6,8 +6,6 @@
 #ifndef TALLY_BASE_TEXT_H
 #define TALLY_BASE_TEXT_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"

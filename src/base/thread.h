@@ -6,7 +6,6 @@
 #define TALLY_BASE_THREAD_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #include "base/clock.h"
 #include "base/err.h"

@@ -12,7 +12,6 @@
 #define TALLY_CLI_CLI_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/types.h>

@@ -18,7 +18,6 @@
 #ifndef TALLY_CLIENT_CLIENT_H
 #define TALLY_CLIENT_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -25,8 +25,8 @@ static unsigned blockers; /* threads within tally_fork_block() */
 
 /* How many of these critical sections the thread is in. It cannot be cancelled
  * meanwhile, or the section would never end. */
-static _Thread_local volatile sig_atomic_t depth;
-static _Thread_local int cancel_state;
+static thread_local volatile sig_atomic_t depth;
+static thread_local int cancel_state;
 
 static void enter(void)
 {

@@ -5,8 +5,6 @@
 #ifndef TALLY_CLIENT_MOUNT_TABLE_H
 #define TALLY_CLIENT_MOUNT_TABLE_H
 
-#include <stdbool.h>
-
 #define MOUNT_TABLE_PATH "/proc/self/mountinfo"
 
 struct mount_entry {

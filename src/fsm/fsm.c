@@ -17,7 +17,7 @@ enum {
 	FSM_RECORD_MAX = CMD_RESULT_DATA_MAX + 4096,
 };
 
-_Thread_local volatile uint32_t fsm_position;
+thread_local volatile uint32_t fsm_position;
 
 struct fsm *fsm_new(void)
 {

@@ -86,7 +86,7 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
     fsm_result_fn on_result, void *arg) TALLY_MUST_CHECK;
 /* The position, from 1, of the command that this thread's fsm_apply is
  * executing or has failed on; 0 during the work for the whole entry. */
-extern _Thread_local volatile uint32_t fsm_position;
+extern thread_local volatile uint32_t fsm_position;
 
 /* Return the bytes of records and history that the running entry has written
  * so far; see effect.h. */

@@ -8,8 +8,6 @@
 #ifndef TALLY_FSM_QUERY_H
 #define TALLY_FSM_QUERY_H
 
-#include <stdbool.h>
-
 #include "fsm/fsm.h"
 #include "fsm/history/history.h"
 #include "fsm/tenant/tenant.h"

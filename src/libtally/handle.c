@@ -15,7 +15,7 @@ enum { HANDLE_DATA_MAX = 256 << 20, HANDLE_TIMEOUT_MAX_MS = 86400000 };
 
 struct tally_errmsg *libtally_msg(void)
 {
-	static _Thread_local struct tally_errmsg msg;
+	static thread_local struct tally_errmsg msg;
 
 	return &msg;
 }

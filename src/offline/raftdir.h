@@ -9,7 +9,6 @@
 #ifndef TALLY_OFFLINE_RAFTDIR_H
 #define TALLY_OFFLINE_RAFTDIR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

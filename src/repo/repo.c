@@ -32,8 +32,8 @@ enum {
 	AT_BRANCH = CRYPT_ID_LEN / 2, /* in timeline_id.key */
 };
 
-_Static_assert(AT_NONCE + NONCE_LEN == FRAME_HEAD_LEN, "frame head");
-_Static_assert((int)CRYPT_SALT_LEN == (int)STORE_CLUSTER_ID_LEN, "salt");
+static_assert(AT_NONCE + NONCE_LEN == FRAME_HEAD_LEN, "frame head");
+static_assert((int)CRYPT_SALT_LEN == (int)STORE_CLUSTER_ID_LEN, "salt");
 
 static const char magic[4] = {'T', 'L', 'R', 'O'};
 

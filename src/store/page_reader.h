@@ -9,8 +9,6 @@
 #ifndef TALLY_STORE_PAGE_READER_H
 #define TALLY_STORE_PAGE_READER_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/err.h"
 

@@ -10,7 +10,6 @@
 #ifndef TALLY_STORE_STATE_HASH_H
 #define TALLY_STORE_STATE_HASH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"

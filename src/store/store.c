@@ -42,7 +42,7 @@ enum {
 	STORE_MAP_SLACK = 256 << 20,
 };
 
-_Thread_local volatile sig_atomic_t store_is_in_lmdb;
+thread_local volatile sig_atomic_t store_is_in_lmdb;
 static store_fault_fn corruption_handler;
 
 void store_on_corruption(store_fault_fn fn)

@@ -15,7 +15,6 @@
 #ifndef TALLY_STORE_STORE_H
 #define TALLY_STORE_STORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <signal.h>
@@ -155,7 +154,7 @@ void store_on_corruption(store_fault_fn fn);
 /* Log reason, a static string, and pass it to the handler. Any thread. */
 void store_report_corruption(enum store_fault fault, const char *reason);
 /* Set while this thread runs LMDB, which may crash on a corrupt page. */
-extern _Thread_local volatile sig_atomic_t store_is_in_lmdb;
+extern thread_local volatile sig_atomic_t store_is_in_lmdb;
 /* Return whether another process has deleted or replaced the open file. */
 bool store_is_unlinked(struct store *s);
 

@@ -18,7 +18,7 @@
 enum { CHECK_PAGES = 8 }; /* between two checks for disk reads */
 
 /* A listing or a scrub continues with a new cursor in a later transaction. */
-static _Thread_local struct store_scan suspended[STORE_DB_COUNT];
+static thread_local struct store_scan suspended[STORE_DB_COUNT];
 
 int store_prefetch_init(
     struct store_txn *t, const char *name, struct prefetch *out)

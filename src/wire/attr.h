@@ -6,7 +6,6 @@
 #ifndef TALLY_WIRE_ATTR_H
 #define TALLY_WIRE_ATTR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

@@ -6,8 +6,6 @@
 #ifndef TALLY_WIRE_PATH_H
 #define TALLY_WIRE_PATH_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "base/err.h"
 

@@ -13,7 +13,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -44,7 +43,7 @@ struct fsops_thread {
 	unsigned first, done; /* first file index; operations completed */
 };
 
-static _Noreturn void fsops_die(const char *what)
+[[noreturn]] static void fsops_die(const char *what)
 {
 	(void)fprintf(stderr, "fsops: %s: %s\n", what, strerror(errno));
 	exit(1);

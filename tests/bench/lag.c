@@ -39,7 +39,7 @@ struct lag {
 	tally_nsec ns[LAG_MAX]; /* the lag if known, else when acknowledged */
 };
 
-static _Noreturn void lag_die(const char *what)
+[[noreturn]] static void lag_die(const char *what)
 {
 	(void)fprintf(stderr, "lag: %s\n", what);
 	exit(1);

@@ -54,7 +54,7 @@ struct load {
 	uint64_t errors;
 };
 
-static _Noreturn void load_die(const char *what)
+[[noreturn]] static void load_die(const char *what)
 {
 	(void)fprintf(stderr, "load: %s: %s\n", what, strerror(errno));
 	exit(1);

@@ -17,7 +17,7 @@
 
 #include "base/clock.h"
 
-static _Noreturn void probe_die(const char *what)
+[[noreturn]] static void probe_die(const char *what)
 {
 	(void)fprintf(stderr, "probe: %s\n", what);
 	exit(1);

@@ -7,7 +7,6 @@
 #ifndef TALLY_BENCH_PROTO_H
 #define TALLY_BENCH_PROTO_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

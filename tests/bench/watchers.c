@@ -21,7 +21,7 @@ struct watcher {
 	_Atomic uint64_t revision;
 };
 
-static _Noreturn void die(const char *reason)
+[[noreturn]] static void die(const char *reason)
 {
 	(void)fprintf(stderr, "watchers: %s\n", reason);
 	_exit(1);

@@ -11,7 +11,6 @@
 #ifndef TALLY_TESTS_CLUSTER_LIN_H
 #define TALLY_TESTS_CLUSTER_LIN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -6,7 +6,6 @@
 #ifndef TALLY_TESTS_CLUSTER_TALK_H
 #define TALLY_TESTS_CLUSTER_TALK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

@@ -18,7 +18,6 @@
 #include <net/if.h>
 #include <poll.h>
 #include <sched.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -60,7 +59,7 @@ struct wire {
 	FILE *record;
 };
 
-static _Noreturn void wire_die(const char *what, const char *which)
+[[noreturn]] static void wire_die(const char *what, const char *which)
 {
 	(void)fprintf(
 	    stderr, "wire: %s %s: %s\n", what, which, strerror(errno));

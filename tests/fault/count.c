@@ -33,9 +33,9 @@ __attribute__((constructor)) static void count_init(void)
 
 /* Add n to a counter, and return the result of the real function. */
 #define COUNT_AND_CALL(counter, n, name, ...)                                  \
-	static _Atomic(__typeof__(&name)) real;                                \
+	static _Atomic(typeof(&name)) real;                                    \
 	if (!real)                                                             \
-		real = (__typeof__(&name))dlsym(RTLD_NEXT, #name);             \
+		real = (typeof(&name))dlsym(RTLD_NEXT, #name);                 \
 	if (counters)                                                          \
 		counters[counter] += (n);                                      \
 	return real(__VA_ARGS__)

@@ -29,7 +29,7 @@ struct offsets {
 };
 
 static struct offsets *offsets;
-static __typeof__(&clock_gettime) real_gettime;
+static typeof(&clock_gettime) real_gettime;
 
 /* Another library's constructor may read the clock before this one has run. */
 __attribute__((constructor)) static void map_offsets(void)

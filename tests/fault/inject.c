@@ -23,7 +23,6 @@
 #include <linux/fs.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -119,7 +118,7 @@ static enum how inject_await(const char *call, int fd)
 	return how;
 }
 
-#define INJECT_REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+#define INJECT_REAL(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))
 
 /* Decide whether this write fails, and reduce *n for a short write. Overwriting
  * existing bytes needs no space. */

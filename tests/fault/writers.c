@@ -68,7 +68,7 @@ struct writer {
 
 static atomic_bool writers_stop;
 
-static _Noreturn void TALLY_PRINTF(2, 3)
+[[noreturn]] static void TALLY_PRINTF(2, 3)
     writers_fail(const struct writer *w, const char *fmt, ...)
 {
 	va_list ap;

@@ -1,5 +1,5 @@
 # `make check` replays the corpus in tests/data/fuzz and mutations of it (replay.c
-# provides main). With --enable-fuzz (CC=clang) the targets are libFuzzer programs
+# provides main). With --enable-fuzz (CC=clang-22) the targets are libFuzzer programs
 # instead; run them by hand on a copy of the corpus.
 if FUZZ
 noinst_PROGRAMS += $(fuzz_targets)

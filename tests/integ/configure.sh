@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # configure and contrib/setup reject libraft versions that are known to be
 # unsafe or have not been reviewed, and name the version to install. A static
-# libraft is not also loaded at run time. configure does not omit the mount silently.
+# libraft is not also loaded at run time. configure does not omit the mount silently,
+# and rejects an old compiler.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 cd "$work"
@@ -16,6 +17,11 @@ done
 mkdir source
 ln -s "$top_srcdir"/* source
 rm -f source/config.status
+printf '#!/bin/sh\nexec %s -w -U__GNUC__ -D__GNUC__=15 -U__clang_major__ "$@"\n' "${CC%% *}" >old-cc
+chmod +x old-cc
+expect_status 1 source/configure CC="$work/old-cc"
+expect_err 'GCC 16 or Clang 22 is required'
+
 export PKG_CONFIG_PATH="$work${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
 for version in 0.15.0 0.21.9 0.22.2 1.0.0; do
 	cat >raft.pc <<-EOF

@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq node python3 setsid
+[ "$(node -p 'parseInt(process.versions.node)')" -ge 26 ] || skip "needs Node.js 26"
 . "$top_srcdir/tests/lib/sh/libtally.sh"
 export PYTHONDONTWRITEBYTECODE=1
 

@@ -1,16 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """The retry loop and the environment of the JavaScript example."""
 import os
-import shutil
 import socket
 import subprocess
 
 import pytest
-from tallytest import run
+from tallytest import require, run
 from tallytest.process import SOURCE
 
 
-@pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
+@pytest.fixture(autouse=True)
+def runtime():
+    require("node")
+    if int(run("node", "-p", "parseInt(process.versions.node)").out) < 26:
+        pytest.skip("needs Node.js 26")
+
+
 def test_a_write_whose_response_is_lost_is_applied_once(node):
     """The first address is dead, the second loses the response, and the third works."""
     with socket.create_server(("127.0.0.1", 0)) as relay, socket.socket(socket.AF_UNIX) as upstream:
@@ -31,7 +36,6 @@ def test_a_write_whose_response_is_lost_is_applied_once(node):
         assert api.get("get?key=n")["data"] == "1"
 
 
-@pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
 def test_the_tenant_and_the_fence_of_the_environment_apply(node):
     node.tally("tenant", "create", "shop")
     counter = "node", SOURCE / "doc/examples/javascript/counter.mjs", "n"

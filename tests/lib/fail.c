@@ -20,8 +20,8 @@
 #include "base/mem.h"
 #include "lib/run.h"
 
-static _Thread_local struct fail_loop plan;
-static _Thread_local unsigned long calls;
+static thread_local struct fail_loop plan;
+static thread_local unsigned long calls;
 
 unsigned long fail_nth(unsigned kinds, unsigned long nth, int code)
 {
@@ -69,7 +69,7 @@ static bool must_fail(unsigned kind, const char *call)
 	return true;
 }
 
-#define DECLARE(name) __typeof__(name) __real_##name, __wrap_##name
+#define DECLARE(name) typeof(name) __real_##name, __wrap_##name
 #define WRAP(kind, type, failure, name, args, ...)                             \
 	DECLARE(name);                                                         \
 	type __wrap_##name(__VA_ARGS__)                                        \

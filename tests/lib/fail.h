@@ -8,8 +8,6 @@
 #ifndef TALLY_TESTS_FAIL_H
 #define TALLY_TESTS_FAIL_H
 
-#include <stdbool.h>
-
 enum fail_kind {
 	FAIL_ALLOC = 1 << 0,      /* tally_try_alloc and tally_try_realloc */
 	FAIL_LMDB_READ = 1 << 1,  /* lookups, cursors, opening */

@@ -18,7 +18,6 @@
 #ifndef TALLY_TESTS_HTTP_FIX_H
 #define TALLY_TESTS_HTTP_FIX_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

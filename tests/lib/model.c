@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <sodium.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -380,7 +381,7 @@ static int model_bump(struct model *m, const struct cmd *op,
 	errno = 0;
 	old = strtoll(text, &end, 10);
 	if (len == 0 || len > 23 || end != text + len || errno ||
-	    __builtin_add_overflow(old, op->bump.increment, &sum))
+	    ckd_add(&sum, old, op->bump.increment))
 		return TALLY_ENOTINT;
 	r->has_number = true;
 	r->number = sum < 0 ? 0 : sum;

@@ -9,7 +9,6 @@
 #define TALLY_TESTS_NODES_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/apply/apply.h"

@@ -136,7 +136,7 @@ static void on_close(struct object_store *s)
 	free(s);
 }
 
-__typeof__(object_directory_open) __real_object_directory_open,
+typeof(object_directory_open) __real_object_directory_open,
     __wrap_object_directory_open;
 
 struct object_store *__wrap_object_directory_open(

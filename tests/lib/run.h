@@ -7,9 +7,9 @@
 #define TALLY_TESTS_RUN_H
 
 #include <check.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 /* Run the tests as one suite and return the exit status for main(). */
 int run_tests(const char *name, const TTest *const *tests, size_t n);
@@ -33,6 +33,15 @@ int run_tests_within(const char *name, void (*open)(void), void (*close)(void),
 		if (!(cond))                                                   \
 			ck_abort_msg(__VA_ARGS__);                             \
 	} while (0)
+
+/* Like ck_assert_str_eq(), but safe for an array in a returned struct. */
+#define run_assert_text(got, want) run_assert_text_at(__LINE__, got, want)
+static inline void run_assert_text_at(
+    int line, const char *got, const char *want)
+{
+	ck_assert_msg(!strcmp(got, want), "line %d: \"%s\" instead of \"%s\"",
+	    line, got, want);
+}
 
 /* Create a directory under $TMPDIR. Call run_rmtree(), then free() the path. */
 char *run_tmpdir(void);

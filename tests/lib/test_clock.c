@@ -53,7 +53,7 @@ static struct timespec to_timespec(tally_nsec ns)
 
 static int real_gettime(clockid_t id, struct timespec *t)
 {
-	static _Thread_local union {
+	static thread_local union {
 		void *symbol;
 		int (*call)(clockid_t, struct timespec *);
 	} next;

@@ -10,8 +10,6 @@
 #ifndef TALLY_TESTS_TEST_CLOCK_H
 #define TALLY_TESTS_TEST_CLOCK_H
 
-#include <stdbool.h>
-
 enum { TEST_CLOCK_STEP_MS = 100 };
 
 /* Make the clock wait for threads that are waiting for a processor or the disk.

@@ -21,8 +21,8 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-uint8_t fix_secret[32] = "a secret shared by all the tests";
-uint8_t fix_cluster[16] = "one cluster here";
+[[gnu::nonstring]] uint8_t fix_secret[32] = "a secret shared by all the tests";
+[[gnu::nonstring]] uint8_t fix_cluster[16] = "one cluster here";
 
 static pthread_mutex_t fix_mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t fix_cond = PTHREAD_COND_INITIALIZER;

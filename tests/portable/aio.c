@@ -9,7 +9,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-static _Thread_local struct io_event result;
+static thread_local struct io_event result;
 
 int io_setup(unsigned count, aio_context_t *context)
 {

@@ -6,7 +6,7 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 [ "$(uname -m)" = x86_64 ] || skip "needs an x86-64 host"
 PATH=$top_srcdir/build-portable/qemu/usr/bin:$PATH
-require aarch64-linux-gnu-gcc qemu-aarch64
+require aarch64-linux-gnu-gcc clang-22 qemu-aarch64
 sysroot=$top_srcdir/build-portable/arm64
 [ -d "$sysroot" ] || skip "the arm64 libraries are missing; run contrib/setup --portable"
 
@@ -17,9 +17,11 @@ cd "$top_srcdir/build-check/arm64"
 # With qemu's option -L instead, "/" would open the sysroot.
 link=-Wl,--dynamic-linker=$sysroot/lib/ld-linux-aarch64.so.1,--disable-new-dtags
 link+=,-rpath,$sysroot/lib/aarch64-linux-gnu:$sysroot/usr/lib/aarch64-linux-gnu
-aarch64-linux-gnu-gcc --sysroot="$sysroot" -O1 -fPIC -c "$top_srcdir/tests/portable/aio.c"
+# Debian's cross GCC is too old for the sources, and provides only the linker and libgcc.
+cc="clang-22 --target=aarch64-linux-gnu --sysroot=$sysroot --gcc-toolchain=/usr"
+$cc -O1 -fPIC -c "$top_srcdir/tests/portable/aio.c"
 [ -e Makefile ] || "$top_srcdir/configure" --quiet --enable-werror --host=aarch64-linux-gnu \
-	CC="aarch64-linux-gnu-gcc --sysroot=$sysroot" CFLAGS=-O1 LDFLAGS="$link $PWD/aio.o" PKG_CONFIG=pkg-config
+	CC="$cc" CFLAGS=-O1 LDFLAGS="$link $PWD/aio.o" PKG_CONFIG=pkg-config
 make -s built-sources
 # shellcheck disable=SC2016 # expanded by make
 mapfile -t tests < <(make -s -o Makefile -f Makefile -f - print \

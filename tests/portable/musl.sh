@@ -5,13 +5,14 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require musl-gcc
+musl=/usr/include/$(uname -m)-linux-musl
 
 # Only these headers of the host are visible, so that none of glibc's is used.
 mkdir "$work/include"
 for name in archive.h archive_entry.h asm asm-generic cjson curl expat.h expat_external.h \
 	fuse3 linux llhttp.h lmdb.h raft raft.h sodium sodium.h uv uv.h wslay xxhash.h yaml.h \
 	zstd.h zstd_errors.h openssl; do
-	for directory in /usr/include "/usr/include/$(cc -dumpmachine)"; do
+	for directory in /usr/include "/usr/include/$(uname -m)-linux-gnu"; do
 		[ ! -e "$directory/$name" ] || cp -rLs "$directory/$name" "$work/include"
 	done
 done
@@ -20,7 +21,9 @@ cd "${top_builddir:?}"
 # shellcheck disable=SC2016 # expanded by make
 make -s -o Makefile -f Makefile -f - flags >"$work/flags" \
 	<<<'flags:; @printf "%s\n" $(filter-out -D% -I/usr/include/%-gnu,$(AM_CPPFLAGS)) $(WARN_CFLAGS)'
+# shellcheck disable=SC2086 # CC has options
 find "$top_srcdir"/{src,daemon,fs} -name '*.c' -print0 |
-	xargs -0 -n 50 -P "${TEST_JOBS:-$(nproc)}" musl-gcc -fsyntax-only -Werror -I. \
+	xargs -0 -n 50 -P "${TEST_JOBS:-$(nproc)}" $CC -fsyntax-only -Werror -I. -nostdinc \
+		-isystem "$musl" -isystem "$($CC -print-file-name=include)" \
 		-isystem "$work/include" "@$work/flags" ||
 	fail "the sources do not compile with musl"

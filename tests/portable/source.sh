@@ -14,7 +14,7 @@ prefix=$work/home/prefix conf=$work/home/conf
 
 mkdir -p bin home/source
 mapfile -t packages < <(dpkg-query -W -f '${binary:Package} ${Essential}\n' |
-	awk '$2 == "yes" || /^(binutils|gcc|cpp|pkg-?conf)/ { print $1 }')
+	awk '$2 == "yes" || /^(binutils|clang-22|gcc|cpp|pkg-?conf)/ { print $1 }')
 dpkg-query -L "${packages[@]}" autoconf automake curl fuse3 libc-bin m4 make perl |
 	grep -E '^(/usr)?/bin/.' | xargs ln -sf -t bin /usr/bin/{aclocal,automake,awk,cc}
 

@@ -32,7 +32,7 @@ setup() {
 use_libc() {
 	local loader from libdir
 	loader=$(readelf -l $tree/bin/tally | sed -n 's/.*interpreter: \(.*\)]/\1/p')
-	from=/lib/$(cc -dumpmachine)
+	from=/lib/$(uname -m)-linux-gnu
 	libdir=$from
 	if [ "$1" = el9 ]; then
 		from=$el9/x86_64-conda-linux-gnu/sysroot/lib64 libdir=/lib64

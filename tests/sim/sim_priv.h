@@ -6,7 +6,6 @@
 #define TALLY_TESTS_SIM_PRIV_H
 
 #include <raft.h>
-#include <stdbool.h>
 
 #include "daemon/consensus/workarounds.h"
 #include "fsm/fsm.h"

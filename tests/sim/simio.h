@@ -13,7 +13,6 @@
 #define TALLY_TESTS_SIMIO_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/list.h"

@@ -14,8 +14,8 @@
 #include "daemon/metrics/metrics.h"
 #include "wire/api/event.h"
 
-_Static_assert(TALLY_EVENT_SET == (int)FSM_CHANGE_SET &&
-		   TALLY_EVENT_ATTR == (int)FSM_CHANGE_ATTR,
+static_assert(TALLY_EVENT_SET == (int)FSM_CHANGE_SET &&
+		  TALLY_EVENT_ATTR == (int)FSM_CHANGE_ATTR,
     "events are numbered like changes");
 
 enum {

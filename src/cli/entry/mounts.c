@@ -117,7 +117,7 @@ static void query_source(
 	tally_settings_fini(&settings);
 }
 
-static _Noreturn void query_main(
+[[noreturn]] static void query_main(
     const struct mounts *m, query_fn *fn, const char *subject, int fd)
 {
 	struct query_result result = {0};

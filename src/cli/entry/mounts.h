@@ -6,8 +6,6 @@
 #ifndef TALLY_CLI_ENTRY_MOUNTS_H
 #define TALLY_CLI_ENTRY_MOUNTS_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"

@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -147,10 +148,8 @@ static int take_attributes(
     struct import *im, struct archive_entry *e, struct dump_record *r)
 {
 	r->has = DUMP_HAS_MODE | DUMP_HAS_MTIME;
-	if (__builtin_mul_overflow(
-		libarchive.entry_mtime(e), NS_PER_S, &r->mtime_ns) ||
-	    __builtin_add_overflow(
-		r->mtime_ns, libarchive.entry_mtime_nsec(e), &r->mtime_ns))
+	if (ckd_mul(&r->mtime_ns, libarchive.entry_mtime(e), NS_PER_S) ||
+	    ckd_add(&r->mtime_ns, r->mtime_ns, libarchive.entry_mtime_nsec(e)))
 		return refuse(im, "its modification time is out of range");
 	if (geteuid()) /* as in tar(1), only root restores owners */
 		return CLI_DONE;

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <sodium.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -250,7 +251,7 @@ int fsm_op_bump(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 	if (!err && cur.exists)
 		err = value_parse(cur.e.value, &value);
-	if (!err && __builtin_add_overflow(value, op->bump.increment, &value))
+	if (!err && ckd_add(&value, value, op->bump.increment))
 		err = TALLY_ENOTINT;
 	if (err)
 		return err;

@@ -14,7 +14,7 @@ enum {
 	TENANT_3_LEN = TENANT_2_LEN + 17,
 	TENANT_4_LEN = TENANT_3_LEN + 8,
 };
-_Static_assert(
+static_assert(
     TENANT_RECORD_MAX == TENANT_4_LEN + 8, "version 5 is the longest");
 
 enum { BYTES_PER_ENTRY = 64, ENTRIES_EXTRA = 16384 };

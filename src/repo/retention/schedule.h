@@ -5,7 +5,6 @@
 #ifndef TALLY_REPO_RETENTION_SCHEDULE_H
 #define TALLY_REPO_RETENTION_SCHEDULE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-_Static_assert(sizeof(struct ustar_header) == USTAR_BLOCK, "ustar header");
+static_assert(sizeof(struct ustar_header) == USTAR_BLOCK, "ustar header");
 
 static void put_octal(char *field, size_t size, uint64_t value)
 {

@@ -7,7 +7,6 @@
 #ifndef TALLY_REPO_USTAR_H
 #define TALLY_REPO_USTAR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { USTAR_BLOCK = 512, USTAR_NAME_SIZE = 155 + 1 + 100 + 1 };

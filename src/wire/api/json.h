@@ -7,8 +7,6 @@
 #ifndef TALLY_WIRE_API_JSON_H
 #define TALLY_WIRE_API_JSON_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/bytes.h"
 

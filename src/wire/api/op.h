@@ -6,8 +6,6 @@
 #ifndef TALLY_WIRE_API_OP_H
 #define TALLY_WIRE_API_OP_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 #include "wire/record/entry.h"
 #include "wire/record/rollout.h"

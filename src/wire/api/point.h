@@ -6,7 +6,6 @@
 #ifndef TALLY_WIRE_API_POINT_H
 #define TALLY_WIRE_API_POINT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Marks the name of a backup that could be taken for another kind of point. */

@@ -7,7 +7,6 @@
 #ifndef TALLY_WIRE_API_RESUME_H
 #define TALLY_WIRE_API_RESUME_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Initialize to zero. */

@@ -6,8 +6,6 @@
 #ifndef TALLY_WIRE_API_UNITS_H
 #define TALLY_WIRE_API_UNITS_H
 
-#include <stdbool.h>
-
 #include "base/bytes.h"
 
 struct units {

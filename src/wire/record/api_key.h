@@ -7,8 +7,6 @@
 #ifndef TALLY_WIRE_RECORD_API_KEY_H
 #define TALLY_WIRE_RECORD_API_KEY_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"

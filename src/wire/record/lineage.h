@@ -17,7 +17,6 @@
 #ifndef TALLY_WIRE_RECORD_LINEAGE_H
 #define TALLY_WIRE_RECORD_LINEAGE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

@@ -21,7 +21,7 @@ enum {
 	PAYLOAD_FIELDS_MAX = 18,
 };
 
-_Static_assert(
+static_assert(
     sizeof(struct cmd) == offsetof(struct cmd, payload) + CMD_PAYLOAD_SIZE,
     "a payload exceeds CMD_PAYLOAD_SIZE");
 
@@ -81,7 +81,7 @@ static const struct field cmd_shared[] = {
 #define LIMITS F(limits.mask), F(limits.max[0]), F(limits.max[1]), \
 	F(limits.max[2]), F(limits.max[3]), F(limits.max[4]), \
 	F(limits.max[5]), F(limits.max[6]), F(limits.max[7])
-_Static_assert(QUOTAS == 8, "LIMITS must list every quota");
+static_assert(QUOTAS == 8, "LIMITS must list every quota");
 #define UNDO F(undo.policy), F(undo.omits_keys), F(undo.omits_blobs), \
 	F(undo.saved_revision), F(undo.planned_writes)
 #define TREE F(undo.tree.id), F(undo.tree.parts), F(undo.tree.items), \
@@ -626,7 +626,7 @@ int cmd_result_decode(struct tally_reader *in, struct cmd_result *r)
 	v.succeeded = flags & RESULT_SUCCEEDED;
 	v.limited = (enum quota)((flags & RESULT_LIMITED_1 ? 1U : 0U) |
 				 (unsigned)flags >> RESULT_LIMITED_2 << 1);
-	_Static_assert(
+	static_assert(
 	    QUOTAS == 8, "the flags can name every quota, and no other");
 	if (v.has_number)
 		v.number = (int64_t)rd_le64(in);

@@ -10,7 +10,6 @@
 #ifndef TALLY_WIRE_REPLICATION_MSG_H
 #define TALLY_WIRE_REPLICATION_MSG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

@@ -45,7 +45,7 @@ struct hello {
 	uint16_t version;
 	uint8_t channel; /* enum channel */
 	uint8_t status;  /* enum hello_status; 0 from the initiator */
-	uint8_t cluster[HELLO_CLUSTER_LEN];
+	[[gnu::nonstring]] uint8_t cluster[HELLO_CLUSTER_LEN];
 	uint64_t id;      /* of the sender */
 	uint64_t peer_id; /* expected of the receiver; 0 = any */
 };

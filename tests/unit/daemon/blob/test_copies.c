@@ -33,7 +33,7 @@ static uint64_t epoch;
 
 /* --- test doubles */
 
-#define WRAP(name) __typeof__(name) __wrap_##name
+#define WRAP(name) typeof(name) __wrap_##name
 WRAP(bucket_io_put);
 WRAP(bucket_io_get);
 WRAP(bucket_io_delete);

@@ -162,7 +162,7 @@ START_TEST(a_new_node_is_added_as_a_spare)
 		ck_assert_uint_eq(j.npeers, 2);
 		ck_assert_int_eq(peers_change(0).verb, MSG_ADD);
 		ck_assert_uint_eq(peers_change(0).id, 9);
-		ck_assert_str_eq(peers_change(0).address, "127.0.0.1:999");
+		run_assert_text(peers_change(0).address, "127.0.0.1:999");
 	}
 	ck_assert_uint_eq(peers[1].node.nchanges, 0);
 }
@@ -413,10 +413,10 @@ START_TEST(addresses_are_learned)
 	pthread_mutex_lock(&peers[0].node.lock);
 	(void)snprintf(peers[0].node.members[1].address, 32, "local");
 	pthread_mutex_unlock(&peers[0].node.lock);
-	ck_assert_str_eq(info_of(1, 0).address, right);
+	run_assert_text(info_of(1, 0).address, right);
 	peers_meet(2);
 	/* It advertises only its port, but its own entry has the host too. */
-	ck_assert_str_eq(info_of(1, 1).address, right);
+	run_assert_text(info_of(1, 1).address, right);
 }
 END_TEST
 
@@ -427,7 +427,7 @@ START_TEST(moved_node_is_found_by_contacts)
 	peers_meet(3);
 	for (int i = 0; i < 3; i++)
 		for (int k = 0; k < 3; k++)
-			ck_assert_str_ne(info_of(i, k).address, "127.0.0.1:1");
+			ck_assert(strcmp(info_of(i, k).address, "127.0.0.1:1"));
 }
 END_TEST
 
@@ -470,7 +470,7 @@ START_TEST(gossip_applies_if_newer_and_needed)
 	PEERS_UNTIL(strcmp(info_of(2, 0).address, info_of(2, 1).address) == 0);
 	memcpy(was, info_of(2, 0).address, sizeof(was));
 	(void)gossip_address(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
-	ck_assert_str_eq(info_of(2, 0).address, was); /* in direct contact */
+	run_assert_text(info_of(2, 0).address, was); /* in direct contact */
 	peers_cut(2);
 	test_clock_hurry(true);
 	now = tally_clock_mono_ms();
@@ -478,9 +478,9 @@ START_TEST(gossip_applies_if_newer_and_needed)
 		    tally_clock_mono_ms() - now > PEER_LOST_MS);
 	test_clock_hurry(false);
 	(void)gossip_address(2, ":1", 1, "127.0.0.1:2");
-	ck_assert_str_eq(info_of(2, 0).address, was); /* older */
+	run_assert_text(info_of(2, 0).address, was); /* older */
 	(void)gossip_address(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
-	ck_assert_str_eq(info_of(2, 0).address, "127.0.0.1:2");
+	run_assert_text(info_of(2, 0).address, "127.0.0.1:2");
 }
 END_TEST
 
@@ -508,7 +508,7 @@ START_TEST(loopback_is_not_gossiped)
 	PEERS_UNTIL(gossip_address(2, "127.0.0.1:1", 0, "").nplaces == 1);
 	m = gossip_address(2, "127.0.0.1:1", 0, "");
 	ck_assert_uint_eq(m.places[0].id, 3);
-	ck_assert_str_eq(m.places[0].address, info_of(2, 0).address);
+	run_assert_text(m.places[0].address, info_of(2, 0).address);
 	ck_assert_uint_gt(m.places[0].stamp, 0);
 	PEERS_UNTIL(places_after_move("192.0.2.1:1") == 0);
 }

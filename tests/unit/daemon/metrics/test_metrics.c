@@ -10,7 +10,6 @@
 #include <ctype.h>
 #include <math.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -240,7 +239,7 @@ START_TEST(json_names_every_metric)
 	metrics_set(METRIC_HTTP_4XX, 1);
 	metrics_set(METRIC_BACKUP_LAST_DURATION, 1500000000);
 	doc = json_of(metrics_render_json);
-	ck_assert_int_eq(cJSON_GetArraySize(doc), METRICS_N + METRICS_H_N);
+	ck_assert_int_eq(cJSON_GetArraySize(doc), (int)METRICS_N + METRICS_H_N);
 	ck_assert_str_eq(
 	    cJSON_GetObjectItem(doc, "version")->valuestring, PACKAGE_VERSION);
 	ck_assert(number_in(doc, "tally_ops_total_cache") == 3);

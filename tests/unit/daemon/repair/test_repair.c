@@ -46,7 +46,7 @@ static bool has_store(const char *place, const char *text)
 
 /* --- test doubles */
 
-#define WRAP(name) __typeof__(name) __wrap_##name
+#define WRAP(name) typeof(name) __wrap_##name
 WRAP(apply_new);
 WRAP(apply_visible);
 WRAP(snapshot_start);
@@ -107,7 +107,8 @@ int __wrap_transport_call_wait(struct transport *l,
 	return 0;
 }
 
-_Noreturn void __wrap_restart_now(enum restart_cause cause, const char *reason)
+[[noreturn]] void __wrap_restart_now(
+    enum restart_cause cause, const char *reason)
 {
 	ck_assert_msg(cause == RESTART_NONE, "%s", reason);
 	longjmp(restarted, 1);

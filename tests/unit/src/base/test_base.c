@@ -299,6 +299,35 @@ START_TEST(only_the_new_thread_blocks_signals)
 }
 END_TEST
 
+union variant {
+	char first;
+	uint64_t words[3];
+};
+
+[[gnu::noinline]] static void soil_stack(void)
+{
+	volatile uint8_t bytes[1024];
+
+	for (size_t i = 0; i < sizeof(bytes); i++)
+		bytes[i] = 0x55;
+}
+
+[[gnu::noinline]] static uint64_t read_other_member(char first)
+{
+	union variant v = {.first = first};
+	const union variant *volatile opaque = &v;
+
+	return opaque->words[2];
+}
+
+/* C does not promise this; see TALLY_C23 in contrib/m4/tally_build.m4. */
+START_TEST(an_initializer_clears_all_of_a_union)
+{
+	soil_stack();
+	ck_assert_uint_eq(read_other_member('x'), 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {err_maps_to_errno_and_status,
@@ -308,7 +337,8 @@ int main(void)
 	    integers_read_back, bytes_compare_like_strings,
 	    list_keeps_order_and_splices, clock_prints_dates,
 	    clock_parses_rfc3339, file_put_is_atomic, hash_matches_fnv1a_vector,
-	    cond_wait_lasts_until_timeout, only_the_new_thread_blocks_signals};
+	    cond_wait_lasts_until_timeout, only_the_new_thread_blocks_signals,
+	    an_initializer_clears_all_of_a_union};
 
 	return RUN_TESTS("base", tests);
 }

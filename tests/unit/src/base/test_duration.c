@@ -47,10 +47,10 @@ END_TEST
 
 START_TEST(duration_shows_at_most_three_units)
 {
-	ck_assert_str_eq(tally_duration_format(-1).text, "0s");
-	ck_assert_str_eq(tally_duration_format(61).text, "1m 1s");
-	ck_assert_str_eq(tally_duration_format(3600).text, "1h 0m 0s");
-	ck_assert_str_eq(tally_duration_format(90061).text, "1d 1h 1m");
+	run_assert_text(tally_duration_format(-1).text, "0s");
+	run_assert_text(tally_duration_format(61).text, "1m 1s");
+	run_assert_text(tally_duration_format(3600).text, "1h 0m 0s");
+	run_assert_text(tally_duration_format(90061).text, "1d 1h 1m");
 }
 END_TEST
 

@@ -492,7 +492,7 @@ END_TEST
 
 /* The following tests have a distant deadline, and approach it by advancing the
  * client's clock from the callbacks of the request. */
-static _Thread_local tally_msec skipped_ms;
+static thread_local tally_msec skipped_ms;
 static unsigned refusals;
 
 tally_nsec __real_tally_clock_mono_ns(void);

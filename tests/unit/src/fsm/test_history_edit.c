@@ -87,7 +87,7 @@ static const char *edits(const char *path)
 	edit_reader_fini(&r);
 	ck_assert_int_eq(err, TALLY_ENOTFOUND);
 	ck_assert(!edit_find_latest(t, &scope, &found));
-	ck_assert_str_eq(edit_name(&found.edit).text, edit_name(&latest).text);
+	run_assert_text(edit_name(&found.edit).text, edit_name(&latest).text);
 	edit_reader_fini(&found);
 	return text;
 }
@@ -306,7 +306,7 @@ START_TEST(a_revision_leads_to_its_save)
 	scope = scope_of("");
 	for (uint64_t revision = 2; revision <= 4; revision++) {
 		ck_assert(!edit_find_save(t, scope.tenant, revision, &found));
-		ck_assert_str_eq(edit_name(&found.edit).text, "2-4");
+		run_assert_text(edit_name(&found.edit).text, "2-4");
 		edit_reader_fini(&found);
 	}
 	ck_assert_int_eq(
