@@ -366,11 +366,14 @@ static void on_handed(void *arg)
 	struct cluster *cl = h->cluster;
 
 	while (!cl->is_stopped && !list_empty(&h->proposals)) {
-		if (forward_is_txn(forward_proposal(h->proposals.next)))
-			list_add_tail(
-			    &cl->queued_txns, list_pop(&h->proposals));
-		else
+		struct proposal *pr = forward_proposal(h->proposals.next);
+
+		if (forward_is_txn(pr)) {
+			list_del(&pr->node);
+			list_add_tail(&cl->queued_txns, &pr->node);
+		} else {
 			forward_send(cl, h->leader_id, &h->proposals);
+		}
 	}
 	cl->txn_leader_id = h->leader_id;
 	forward_resume(cl);

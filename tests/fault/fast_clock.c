@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
@@ -53,6 +54,8 @@ __attribute__((constructor)) static void map_offsets(void)
 int clock_gettime(clockid_t id, struct timespec *out)
 {
 	map_offsets();
+	if (!real_gettime) /* ASan's allocator, called by dlsym */
+		return (int)syscall(SYS_clock_gettime, id, out);
 	if (real_gettime(id, out))
 		return -1;
 	if (id == CLOCK_PROCESS_CPUTIME_ID || id == CLOCK_THREAD_CPUTIME_ID)

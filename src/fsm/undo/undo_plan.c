@@ -677,9 +677,11 @@ static int run_round(struct undo_plan *p)
 			err = place(p, i);
 	/* A path sorts before everything below it. */
 	for (struct undo_item *i = end; !err && i-- > p->items;) {
+		struct undo_item *parent = parent_of(p, i);
+
 		err = vacate(p, i);
-		if (parent_of(p, i) && vanishes(p, i))
-			record_removal(parent_of(p, i), i);
+		if (parent && vanishes(p, i))
+			record_removal(parent, i);
 	}
 	if (!err)
 		err = undo_link_plan(p);
