@@ -286,7 +286,8 @@ static int conf_read_drop_ins(struct conf *c, struct conf_input *in,
 static int conf_read_files(
     struct conf *c, struct conf_input *in, struct tally_errmsg *msg)
 {
-	const char *name = basename(in->path);
+	const char *slash = strrchr(in->path, '/');
+	const char *name = slash ? slash + 1 : in->path;
 	char *dir;
 	int err = 0;
 

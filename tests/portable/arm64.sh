@@ -19,7 +19,7 @@ link=-Wl,--dynamic-linker=$sysroot/lib/ld-linux-aarch64.so.1,--disable-new-dtags
 link+=,-rpath,$sysroot/lib/aarch64-linux-gnu:$sysroot/usr/lib/aarch64-linux-gnu
 # Debian's cross GCC is too old for the sources, and provides only the linker and libgcc.
 cc="clang-22 --target=aarch64-linux-gnu --sysroot=$sysroot --gcc-toolchain=/usr"
-$cc -O1 -fPIC -c "$top_srcdir/tests/portable/aio.c"
+$cc -std=gnu23 -O1 -fPIC -c "$top_srcdir/tests/portable/aio.c"
 [ -e Makefile ] || "$top_srcdir/configure" --quiet --enable-werror --host=aarch64-linux-gnu \
 	CC="$cc" CFLAGS=-O1 LDFLAGS="$link $PWD/aio.o" PKG_CONFIG=pkg-config
 make -s built-sources

@@ -16,6 +16,8 @@ for name in archive.h archive_entry.h asm asm-generic cjson curl expat.h expat_e
 		[ ! -e "$directory/$name" ] || cp -rLs "$directory/$name" "$work/include"
 	done
 done
+# musl 1.2.5 has dropped this declaration, which is wrong in C23.
+grep -vF 'char *basename();' "$musl/string.h" >"$work/include/string.h"
 
 cd "${top_builddir:?}"
 # shellcheck disable=SC2016 # expanded by make
@@ -24,6 +26,6 @@ make -s -o Makefile -f Makefile -f - flags >"$work/flags" \
 # shellcheck disable=SC2086 # CC has options
 find "$top_srcdir"/{src,daemon,fs} -name '*.c' -print0 |
 	xargs -0 -n 50 -P "${TEST_JOBS:-$(nproc)}" $CC -fsyntax-only -Werror -I. -nostdinc \
-		-isystem "$musl" -isystem "$($CC -print-file-name=include)" \
-		-isystem "$work/include" "@$work/flags" ||
+		-isystem "$work/include" -isystem "$musl" -isystem "$($CC -print-file-name=include)" \
+		"@$work/flags" ||
 	fail "the sources do not compile with musl"
