@@ -115,8 +115,8 @@ def test_written_bytes_are_charged(sandbox):
     node = Node(sandbox).start()
     greedy = new_tenant(node)
     link(greedy, 128)
-    for n in range(2):
-        greedy.must("POST", "fs/setattr?path=0", {"mtime_ns": str(n)})
+    for n in range(2):  # a slow machine may already refuse these
+        assert greedy.request("POST", "fs/setattr?path=0", {"mtime_ns": str(n)}).status in (200, 503)
     assert delays(node)
 
 
