@@ -139,11 +139,9 @@ def test_a_burst_is_not_admitted_before_its_charge(sandbox):
     link(greedy, 128)
     with ThreadPoolExecutor(120) as pool:
         responses = list(pool.map(lambda n: greedy.request("POST", f"fs/unlink?path={n}"), range(120)))
-    # On a slow machine, a write that was admitted late can end with its outcome unknown.
-    assert {r.status for r in responses} - {504} == {200, 503}
+    assert {r.status for r in responses} == {200, 503}
     for n, response in enumerate(responses):
-        is_removed = greedy.request("GET", f"fs/stat?path={n}").status == 404
-        assert response.status in (504, 200 if is_removed else 503)
+        assert (greedy.request("GET", f"fs/stat?path={n}").status == 404) == (response.status == 200)
 
 
 def test_large_renames_do_not_delay_the_tenants_other_work(cluster):
