@@ -278,7 +278,7 @@ int locks_check_share(struct locks *l, struct caller *c,
 {
 	const uid_t owner = geteuid();
 	bool adds_range = !is_unlock;
-	unsigned count = 0;
+	unsigned own = 0, all = 0;
 
 	if (!is_ordinary_user(rq, owner))
 		return 0;
@@ -287,21 +287,27 @@ int locks_check_share(struct locks *l, struct caller *c,
 	{
 		const struct lock_request *held = &held_of(p)->rq;
 
-		count += is_ordinary_user(held, owner);
+		own += held->uid == rq->uid;
+		all += is_ordinary_user(held, owner);
 		adds_range |= held_same_owner(held, rq) &&
 			      held->start < rq->start && held->end > rq->end;
 	}
 	list_each(p, &l->waits)
 	{
-		count += is_ordinary_user(
-		    &list_of(p, struct lock_wait, link)->rq, owner);
+		const struct lock_request *wait =
+		    &list_of(p, struct lock_wait, link)->rq;
+
+		own += wait->uid == rq->uid;
+		all += is_ordinary_user(wait, owner);
 	}
 	(void)pthread_mutex_unlock(&l->mutex);
-	if (!adds_range || count < LOCKS_USER_MAX)
+	/* A user gets three quarters of what the others leave. */
+	if (!adds_range || all + own / 3 < LOCKS_USER_MAX)
 		return 0;
 	return tally_fail(&c->msg, TALLY_ENOLOCK,
-	    "ordinary users have %d locks on this mount; release some first",
-	    LOCKS_USER_MAX);
+	    "user %" PRIu32
+	    " has %u of the %d locks that this mount's ordinary users share, and the others have %u; release some first",
+	    rq->uid, own, LOCKS_USER_MAX, all - own);
 }
 
 /* A revoked session blocks others until its holders have let go. */

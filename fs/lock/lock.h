@@ -96,9 +96,9 @@ bool locks_fence_in_doubt(struct locks *l, const struct caller *c);
 /* --- locking */
 
 uint64_t locks_next_id(struct locks *l);
-/* Return TALLY_ENOLOCK if rq could add a range, and ordinary users together
- * hold or await LOCKS_USER_MAX. Root and the mount's own user have no such
- * limit. */
+/* Return TALLY_ENOLOCK if rq could add a range, and its user holds or awaits
+ * three quarters of what other ordinary users leave of LOCKS_USER_MAX. Root and
+ * the mount's own user have no such limit. */
 int locks_check_share(struct locks *l, struct caller *c,
     const struct lock_request *rq, bool is_unlock) TALLY_MUST_CHECK;
 /* Acquire a lock. On a conflict, returns TALLY_ELOCKED if waiter is NULL.

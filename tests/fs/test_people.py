@@ -554,10 +554,11 @@ def test_users_cannot_take_all_locks_of_the_mount(small_host, operation):
         fcntl.lockf(held[0], fcntl.LOCK_EX)
         print("locked", flush=True)""")
     assert converse(greedy, "") == "ENOLCK"
-    assert "No locks" in host.shell(BOB, "flock -n keys/team/bob true 2>&1 || :").out
+    assert "No locks" in host.shell(ANN, "flock -n keys/team/ann true 2>&1 || :").out
+    host.shell(BOB, "flock -n keys/team/bob true")
     host.shell("root", "flock -n keys/team/root true")
     assert converse(greedy, "") == "locked"
-    host.shell(BOB, "flock -n keys/team/bob true")
+    host.shell(ANN, "flock -n keys/team/ann true")
 
 
 def test_credential_cannot_lock_out_the_mount(small_host):
