@@ -30,6 +30,9 @@ struct fsm_locks {
 	uint32_t old_waits;
 	uint64_t was[FSM_LOCKS_CAP]; /* session IDs before and after */
 	uint64_t is[FSM_LOCKS_CAP];
+	/* The waits that were granted since it was loaded. */
+	uint32_t served_n;
+	struct lock_entry served[FSM_LOCKS_CAP];
 };
 
 /* A session with its name copied. */
@@ -417,10 +420,10 @@ int fsm_reclaim_add(struct fsm_ctx *c, const struct fsm_locks *l,
 /* Return TALLY_ELOCKED unless an expired grant of session covers request. */
 int fsm_reclaim_check(struct fsm_ctx *c, const struct fsm_locks *l,
     const struct lock_entry *request, uint64_t session);
-/* Remove the expired grants that a new one supersedes. session is the one from
- * which it was reclaimed, or 0. */
+/* Remove the expired grants of l's file that one of n new ones supersedes.
+ * session is the one from which those were reclaimed, or 0. */
 int fsm_reclaim_revoke(struct fsm_ctx *c, const struct fsm_locks *l,
-    const struct lock_entry *grant, uint64_t session);
+    const struct lock_entry *grants, uint32_t n, uint64_t session);
 /* Return TALLY_EDEADLOCK if queuing the fcntl request would close a cycle. l
  * must match the stored record. */
 int fsm_lock_check_deadlock(struct fsm_ctx *c, const struct fsm_locks *l,

@@ -149,7 +149,7 @@ static int lock_load(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
 
 	l->kind = kind;
 	l->ino = ino;
-	l->n = l->old_n = l->old_waits = 0;
+	l->n = l->old_n = l->old_waits = l->served_n = 0;
 	*out = l;
 	if (!err && record.left > FSM_LOCKS_CAP)
 		err = TALLY_ECORRUPT;
@@ -241,8 +241,11 @@ static int lock_save(struct fsm_ctx *c, struct fsm_locks *l)
 	struct tally_buf *rec = &c->fsm->record;
 	uint8_t buf[LOCK_KEY_LEN];
 	struct tally_bytes key = lock_key(buf, l->kind, l->ino);
-	const int err = l->kind == LOCK_BY_NAME ? 0 : lock_update_counts(c, l);
+	/* A file can have many expired grants, so they are read only once. */
+	int err = fsm_reclaim_revoke(c, l, l->served, l->served_n, 0);
 
+	if (!err && l->kind != LOCK_BY_NAME)
+		err = lock_update_counts(c, l);
 	if (err)
 		return err;
 	if (l->n == 0)
@@ -287,22 +290,28 @@ static int lock_check_wait(
 	return err;
 }
 
+/* Remove a wait that is about to be granted. */
+static void lock_dequeue(struct fsm_locks *l, uint32_t at)
+{
+	tally_assert(l->served_n < FSM_LOCKS_CAP);
+	l->served[l->served_n++] = l->v[at];
+	lock_remove(l, at);
+}
+
 static int lock_grant_wait(
     struct fsm_ctx *c, struct fsm_locks *l, uint32_t at, struct lock_entry *out)
 {
 	const struct lock_entry e = l->v[at];
-	int err;
 
-	lock_remove(l, at);
+	lock_dequeue(l, at);
 	lock_grant(c, l, &e, out);
-	err = fsm_reclaim_revoke(c, l, &e, 0);
 	c->fsm->lock_events++;
-	return err ? err : fsm_session_adjust(c, e.session, 0, 1);
+	return fsm_session_adjust(c, e.session, 0, 1);
 }
 
 /* Replace the wait of a pair's other entry with its grant. */
 static int lock_grant_partner(
-    struct fsm_ctx *c, struct fsm_locks *l, const struct lock_entry *grant)
+    struct fsm_locks *l, const struct lock_entry *grant)
 {
 	uint32_t at = 0;
 
@@ -310,9 +319,9 @@ static int lock_grant_partner(
 		at++;
 	if (at == l->n)
 		return TALLY_ECORRUPT;
-	lock_remove(l, at);
+	lock_dequeue(l, at);
 	lock_append(l, grant);
-	return fsm_reclaim_revoke(c, l, grant, 0);
+	return 0;
 }
 
 /* Grant the pair at index first, and the later unblocked ones with the same
@@ -333,31 +342,52 @@ static int lock_grant_pairs(
 		err = lock_grant_wait(c, l, i, &e);
 		e.partner = l->ino;
 		if (!err)
-			err = lock_grant_partner(c, other, &e);
+			err = lock_grant_partner(other, &e);
 	}
 	return err ? err : lock_save(c, other);
 }
 
-/* Grant every unblocked wait. Restart after each grant, because a downgrade to
- * a shared lock can unblock an earlier wait. This uses the stored records of
- * the partners, and replaces the one that is in memory. */
+/* Whether granting e would turn part of an exclusive lock into a shared one. */
+static bool lock_downgrades(
+    const struct fsm_locks *l, const struct lock_entry *e)
+{
+	if (e->type != LOCK_SHARED)
+		return false;
+	for (uint32_t i = 0; i < l->n && l->v[i].fence; i++) {
+		const struct lock_entry *g = &l->v[i];
+
+		if (g->type == LOCK_EXCLUSIVE && lock_is_own(g, e) &&
+		    lock_overlaps(g, e))
+			return true;
+	}
+	return false;
+}
+
+/* Grant every unblocked wait. This uses the stored records of the partners, and
+ * replaces the one that is in memory. */
 static int lock_serve(struct fsm_ctx *c, struct fsm_locks *l)
 {
-	for (uint32_t i = lock_grants(l); i < l->n;) {
+	uint32_t grants = lock_grants(l);
+
+	for (uint32_t blocked = 0; grants + blocked < l->n;) {
+		const uint32_t i = grants + blocked;
 		struct lock_entry granted;
 		int err = lock_check_wait(c, l, &l->v[i]);
 
 		if (err == TALLY_ELOCKED) {
-			i++;
+			blocked++;
 			continue;
 		}
+		/* No other grant can unblock an earlier wait. */
+		if (lock_downgrades(l, &l->v[i]))
+			blocked = 0;
 		if (!err && l->v[i].partner)
 			err = lock_grant_pairs(c, l, i);
 		else if (!err)
 			err = lock_grant_wait(c, l, i, &granted);
 		if (err)
 			return err;
-		i = lock_grants(l);
+		grants = lock_grants(l);
 	}
 	return 0;
 }
@@ -735,7 +765,7 @@ static int lock_put(struct fsm_ctx *c, const struct cmd *op,
 
 	if (now) {
 		lock_grant(c, l, &request, e);
-		err = fsm_reclaim_revoke(c, l, &request, op->lock.reclaim);
+		err = fsm_reclaim_revoke(c, l, &request, 1, op->lock.reclaim);
 	} else {
 		/* Conversion first releases the old lock; see flock(2). */
 		if (!op->lock.is_posix)
@@ -807,7 +837,7 @@ static int lock_add_pair(
 	if (!err)
 		err = lock_load(c, LOCK_FLOCK, ino, &file);
 	if (!err && e.fence)
-		err = fsm_reclaim_revoke(c, file, &e, 0);
+		err = fsm_reclaim_revoke(c, file, &e, 1, 0);
 	if (err)
 		return err;
 	e.partner = name->ino;

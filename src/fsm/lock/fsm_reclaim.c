@@ -22,8 +22,9 @@ enum {
 };
 
 struct expired_scan {
-	const struct lock_entry *request;
-	uint64_t session; /* that the request reclaims from, or 0 */
+	const struct lock_entry *requests;
+	uint32_t requests_n;
+	uint64_t session; /* that they reclaim from, or 0 */
 	int64_t now_ns;
 	uint32_t count;
 };
@@ -116,7 +117,7 @@ int fsm_reclaim_add(struct fsm_ctx *c, const struct fsm_locks *l,
 
 static bool count_covering(const struct lock_entry *e, struct expired_scan *s)
 {
-	const struct lock_entry *rq = s->request;
+	const struct lock_entry *rq = s->requests;
 
 	s->count += e->session == s->session && e->owner == rq->owner &&
 		    e->type == rq->type && e->start <= rq->start &&
@@ -127,7 +128,7 @@ static bool count_covering(const struct lock_entry *e, struct expired_scan *s)
 int fsm_reclaim_check(struct fsm_ctx *c, const struct fsm_locks *l,
     const struct lock_entry *request, uint64_t session)
 {
-	struct expired_scan s = {.request = request, .session = session};
+	struct expired_scan s = {.requests = request, .session = session};
 	uint8_t buf[EXPIRED_FILE_LEN];
 	int err = expired_each(c, file_prefix(buf, l), count_covering, &s);
 
@@ -135,20 +136,28 @@ int fsm_reclaim_check(struct fsm_ctx *c, const struct fsm_locks *l,
 }
 
 /* A holder may reclaim a range in parts, so the record stays for the others. */
-static bool is_superseded(const struct lock_entry *e, struct expired_scan *s)
+static bool supersedes(
+    const struct lock_entry *rq, uint64_t session, const struct lock_entry *e)
 {
-	const struct lock_entry *rq = s->request;
-
-	if (e->session != s->session || e->owner != rq->owner)
+	if (e->session != session || e->owner != rq->owner)
 		return lock_conflicts(e, rq);
 	return rq->start <= e->start && rq->end >= e->end;
 }
 
-int fsm_reclaim_revoke(struct fsm_ctx *c, const struct fsm_locks *l,
-    const struct lock_entry *grant, uint64_t session)
+static bool is_superseded(const struct lock_entry *e, struct expired_scan *s)
 {
-	struct expired_scan s = {.request = grant, .session = session};
+	for (uint32_t i = 0; i < s->requests_n; i++)
+		if (supersedes(&s->requests[i], s->session, e))
+			return true;
+	return false;
+}
+
+int fsm_reclaim_revoke(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grants, uint32_t n, uint64_t session)
+{
+	struct expired_scan s = {
+	    .requests = grants, .requests_n = n, .session = session};
 	uint8_t buf[EXPIRED_FILE_LEN];
 
-	return expired_each(c, file_prefix(buf, l), is_superseded, &s);
+	return n ? expired_each(c, file_prefix(buf, l), is_superseded, &s) : 0;
 }

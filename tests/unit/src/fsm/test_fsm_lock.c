@@ -566,19 +566,23 @@ START_TEST(a_revoked_grant_lasts_its_lease_and_cannot_be_reclaimed)
 }
 END_TEST
 
-START_TEST(a_grant_to_a_waiter_prevents_the_reclaim)
+START_TEST(every_waiter_that_is_served_prevents_a_reclaim)
 {
-	uint64_t old = session(), waiter = session();
-	struct cmd wait = range(CMD_LOCK, waiter, 0, 5, 5);
+	const uint64_t old = session(), waiter = session();
 
-	wait.lock.wait = 1;
-	ck_assert_int_eq(do_range(old, 0, 1, 9), 0);
-	ck_assert_int_eq(do_range(old, 0, 21, 29), 0);
-	ck_assert_int_eq(run_lock(&wait), 0);
+	for (uint64_t byte = 1; byte <= 7; byte += 2) {
+		struct cmd wait = range(CMD_LOCK, waiter, 0, byte, byte);
+
+		wait.lock.wait = byte;
+		ck_assert_int_eq(do_range(old, 0, byte, byte), 0);
+		if (byte != 3)
+			ck_assert_int_eq(run_lock(&wait), 0);
+	}
 	ck_assert_int_eq(end(CMD_SESSION_EXPIRE, old), 0);
 	ck_assert_int_eq(end(CMD_SESSION_CLOSE, waiter), 0);
-	ck_assert_int_eq(reclaim(session(), old, 1, 9), TALLY_ELOCKED);
-	ck_assert_int_eq(reclaim(session(), old, 21, 29), 0);
+	for (uint64_t byte = 1; byte <= 7; byte += 2)
+		ck_assert_int_eq(reclaim(session(), old, byte, byte),
+		    byte == 3 ? 0 : TALLY_ELOCKED);
 }
 END_TEST
 
@@ -1161,7 +1165,7 @@ int main(void)
 	    the_end_of_a_session_frees_all,
 	    only_an_expired_grant_can_be_reclaimed,
 	    a_revoked_grant_lasts_its_lease_and_cannot_be_reclaimed,
-	    a_grant_to_a_waiter_prevents_the_reclaim,
+	    every_waiter_that_is_served_prevents_a_reclaim,
 	    a_renewal_that_came_first_wins,
 	    session_is_bound_to_tenant_and_user,
 	    lock_by_path_locks_the_name_and_the_file,
