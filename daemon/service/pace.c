@@ -108,9 +108,12 @@ static void charge(struct account *a, const struct pace_ticket *t)
 
 static bool is_settled(const struct account *a)
 {
-	return !a->in_flight && list_empty(&a->waiting) &&
-	       MAX(a->paid_ns[PACE_ENTRIES], a->paid_ns[PACE_TREES]) <=
-		   tally_clock_mono_ns();
+	const int64_t now_ns = tally_clock_mono_ns();
+
+	for (enum pace_debt debt = 0; debt < PACE_DEBTS; debt++)
+		if (a->paid_ns[debt] > now_ns)
+			return false;
+	return !a->in_flight && list_empty(&a->waiting);
 }
 
 /* --- Submission */
@@ -232,10 +235,18 @@ static int admit(struct pace_ticket *t)
 
 /* --- Commands */
 
+/* These can search for a deadlock, or serve the queues of many files. */
+static bool is_on_locks(const struct cmd *cmd)
+{
+	return cmd->type == CMD_LOCK || cmd->type == CMD_UNLOCK ||
+	       cmd->type == CMD_SESSION_CLOSE;
+}
+
 static bool is_exempt(const struct cmd *cmd)
 {
-	if (cmd->space == TALLY_SPACE_AUTH || cmd->type == CMD_LOCK ||
-	    cmd->type == CMD_UNLOCK || cmd->type == CMD_LOCK_REVOKE)
+	if (is_on_locks(cmd))
+		return false;
+	if (cmd->space == TALLY_SPACE_AUTH || cmd->type == CMD_LOCK_REVOKE)
 		return true;
 	return cmd->type != CMD_TXN &&
 	       !cmd_has(cmd->type, CMD_T_PATH | CMD_T_SCOPE);
@@ -300,7 +311,9 @@ int pace_propose(struct host *h, const struct cmd *cmd, struct proposal *p,
 	err = prepare(h, cmd, p, t);
 	t->http = http;
 	t->window = WINDOW_MIN + rate / (MS_PER_S / WINDOW_MS);
-	if (renames_directory(h, cmd))
+	if (is_on_locks(cmd))
+		t->debt = PACE_LOCKS;
+	else if (renames_directory(h, cmd))
 		t->debt = PACE_TREES;
 	if (!err)
 		err = admit(t);

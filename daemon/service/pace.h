@@ -7,10 +7,11 @@
  * under each of its names. A tenant is therefore charged for the time that the
  * leader has measured, and its further writes on this node wait while it is in
  * debt (the virtual scheduling algorithm of ITU-T I.371, charged in arrears).
- * Commands on trees have a debt of their own, so that they delay no others.
+ * Commands on trees and on locks have debts of their own, so that neither kind
+ * delays the tenant's other work, or is delayed by it.
  *
  * A burst would precede its charge, so few writes are in flight at once, and
- * only one that may visit a tree. Locks, sessions and API keys never wait.
+ * only one that may visit a tree. Renewals and API keys never wait.
  */
 #ifndef TALLY_DAEMON_SERVICE_PACE_H
 #define TALLY_DAEMON_SERVICE_PACE_H
@@ -19,7 +20,7 @@
 
 extern const struct service pace_service;
 
-enum pace_debt { PACE_ENTRIES, PACE_TREES, PACE_DEBTS };
+enum pace_debt { PACE_ENTRIES, PACE_TREES, PACE_LOCKS, PACE_DEBTS };
 
 /* The state of one paced proposal. All but waited_ns is private to pace.c. */
 struct pace_ticket {

@@ -2,6 +2,7 @@
 """A tenant with a rate limit cannot occupy the leader with short requests that take long."""
 import contextlib
 import itertools
+import re
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -55,6 +56,25 @@ def linked_writes(t):
     return lambda: t.request("POST", "fs/setattr?path=0", {"mtime_ns": str(next(times))})
 
 
+def new_session(t, ttl=300, name=""):
+    return t.must("POST", f"lock/open?ttl={ttl}&name={name}").json["session"]
+
+
+def deadlock_searches(t):
+    holder, waiter, waits = new_session(t), new_session(t), itertools.count(1)
+    for file, byte in itertools.product(range(4), range(256)):
+        if byte == 0:
+            t.must("POST", f"set?key={file}")
+        t.must("POST", f"fs/lock?path={file}&session={holder}&owner={byte % 64}&posix=true"
+                       f"&start={byte}&end={byte}")
+
+    def wait_and_cancel():
+        target = f"fs/lock?path=0&session={waiter}&posix=true&wait={next(waits)}"
+        t.request("POST", target)
+        return t.request("DELETE", target)
+    return wait_and_cancel
+
+
 @contextlib.contextmanager
 def repeating(attack, threads=THREADS):
     """Repeat the attack in several threads, and yield the growing list of its responses."""
@@ -85,7 +105,7 @@ def writes_per_attack(client, responses):
 
 @pytest.mark.parametrize("attack, place", [
     (exchanges, "leader"), (exchanges, "follower"), (empty_applies, "follower"),
-    (linked_writes, "follower")])
+    (linked_writes, "follower"), (deadlock_searches, "follower")])
 def test_others_write_between_long_commands(cluster, attack, place):
     node = cluster.leader() if place == "leader" else cluster.followers()[0]
     greedy = new_tenant(node)
@@ -159,6 +179,32 @@ def test_large_renames_do_not_delay_the_tenants_other_work(cluster):
     with repeating(exchanges(greedy)) as responses:
         wait_for(lambda: delays(node) > before)
         wait_for(lambda: small_work() >= 4 * THREADS)
+
+
+def test_delayed_locks_stop_neither_renewals_nor_writes(sandbox):
+    node = Node(sandbox).start()
+    greedy = new_tenant(node)
+    session = new_session(greedy)
+    with repeating(deadlock_searches(greedy), 400) as responses:
+        wait_for(lambda: any(r.status == 503 for r in responses))
+        greedy.must("POST", f"lock/renew?session={session}")
+        greedy.must("POST", "set?key=k")
+
+
+def test_expired_sessions_do_not_queue_before_those_of_others(sandbox):
+    node = Node(sandbox).start()
+    greedy, other = new_tenant(node), new_tenant(node)
+    sessions = [(greedy, new_session(greedy, 5, "greedy")) for _ in range(100)]
+    sessions.append((other, new_session(other, 5, "other")))
+    for client, session in sessions:
+        client.must("POST", f"lock/renew?session={session}")
+    node.stop()
+    node.start()  # all leases begin together
+
+    def holders():
+        return re.findall(r"not renewed in time.*holder\W+(\w+)", node.log())
+    wait_for(lambda: len(holders()) == len(sessions))
+    assert holders().index("other") < 10
 
 
 def test_a_delayed_write_is_dropped_when_its_client_closes(cluster):
