@@ -21,14 +21,14 @@ enum {
 
 /* --- Status */
 
-static bool may_see(struct request *r, struct tally_bytes path)
+static bool may_see(struct request *r, const struct history_gap *g)
 {
 	const struct tally_bytes prefix = r->client.caller.prefix;
 
-	if (!tally_bytes_starts(path, prefix))
-		return !path.len || tally_path_under(prefix, path);
+	if (!tally_bytes_starts(g->path, prefix))
+		return !g->path.len || tally_path_under(prefix, g->path);
 	return !query_access_gap(
-	    r->view.txn, r->view.scope.tenant, &r->client.caller, path, 0);
+	    r->view.txn, r->view.scope.tenant, &r->client.caller, g, 0);
 }
 
 static void put_gaps(struct request *r, const struct history_window *w)
@@ -38,7 +38,7 @@ static void put_gaps(struct request *r, const struct history_window *w)
 
 	json_array(&r->json, "gaps");
 	while (history_gap_take(&in, &g)) {
-		if (g.until <= w->first || !may_see(r, g.path))
+		if (g.until <= w->first || !may_see(r, &g))
 			continue;
 		json_object(&r->json, NULL);
 		json_bytes(&r->json, "path", g.path);
