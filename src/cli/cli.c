@@ -36,6 +36,7 @@ int cli_status(int err)
 	case TALLY_ENOQUORUM:
 	case TALLY_EAGAIN:
 	case TALLY_EBUSY:
+	case TALLY_ERATE:
 		return CLI_UNREACHED;
 	case TALLY_EUNKNOWN:
 		return CLI_UNKNOWN;
@@ -52,9 +53,11 @@ static bool is_socket_forbidden(int err, const char *text)
 
 enum cli_nagios cli_nagios_status(int err, const char *text)
 {
-	return cli_status(err) == CLI_REFUSED || is_socket_forbidden(err, text)
-		   ? NAGIOS_UNKNOWN
-		   : NAGIOS_CRITICAL;
+	/* These say nothing about the cluster. */
+	if (err == TALLY_ERATE || is_socket_forbidden(err, text))
+		return NAGIOS_UNKNOWN;
+	return cli_status(err) == CLI_REFUSED ? NAGIOS_UNKNOWN
+					      : NAGIOS_CRITICAL;
 }
 
 static bool may_have_meant_file(const struct cli *c)

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tallytest import DEADLINE_S, run, wait_for
+from tallytest import DEADLINE_S, Client, run, wait_for
 
 # The arguments; the exit status and a part of the error message.
 CASES = {
@@ -118,6 +118,25 @@ def test_the_session_survives_a_crash_of_the_daemon(sandbox, node):
     node.tally("lock", "-n", "y", "--", "true", status=1)
     assert finish(holder) == (0, "")
     node.tally("lock", "-n", "y", "--", "true")
+
+
+def test_the_release_waits_for_a_stalled_node(sandbox, node):
+    holder = start(sandbox, node, "y", "--", "sh", "-c", "echo started; read line")
+    assert holder.stdout.readline() == "started\n"
+    with node.paused():
+        holder.stdin.close()
+        assert "still waiting" in holder.stderr.readline()
+    assert holder.wait(DEADLINE_S) == 1
+    assert "cannot release" not in holder.stderr.read()
+    node.tally("lock", "-n", "y", "--", "true")
+
+
+def test_jobs_wait_for_a_rate_limit(sandbox, node):
+    node.tally("limits", "rate=4")
+    with Client(node.url(), key=node.create_key()) as client:
+        wait_for(lambda: client.request("GET", "get?key=a").status == 429, "the limit to apply")
+    jobs = [start(sandbox, node, "--timeout", "60", n, "--", "echo", "ran") for n in range(12)]
+    assert [finish(job) for job in jobs] == [(0, "ran\n")] * len(jobs)
 
 
 def test_a_holder_that_is_stopped_beyond_its_lease_loses_the_lock(sandbox, shared_node):

@@ -228,6 +228,15 @@ static bool on_mount_wait(void *arg)
 	return r->lost || lock_signal;
 }
 
+/* A lock that remains would block the next job for the rest of its lease. */
+static bool lock_should_close_again(struct lock_run *r, int err)
+{
+	if (!r->fence || !lock_is_transient(err))
+		return false;
+	return tally_clock_mono_ms() < r->until &&
+	       cli_wait_again(r->c, err, lock_timeout_ms(r));
+}
+
 static void lock_release(struct lock_run *r)
 {
 	int err;
@@ -237,7 +246,10 @@ static void lock_release(struct lock_run *r)
 	if (r->lost)
 		r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
 	lock_signal = 0;
-	err = lock_close(r);
+	cli_wait_begin(r->c);
+	do
+		err = lock_close(r);
+	while (lock_should_close_again(r, err));
 	if (err && err != TALLY_ESESSION && err != TALLY_ENOTENANT)
 		(void)cli_fail(r->c, r->name, err,
 		    "cannot release the lock; it will be freed when its lease expires");
