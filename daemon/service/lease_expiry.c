@@ -36,7 +36,7 @@ struct backlog {
 };
 
 struct expiry {
-	struct list node;
+	struct task task; /* its node also links backlog.due */
 	struct proposal proposal;
 	uint64_t session;
 	uint64_t renewals;
@@ -45,7 +45,7 @@ struct expiry {
 
 /* --- Proposals */
 
-static void on_expired(struct proposal *p);
+static void on_result(struct proposal *p);
 
 static bool may_propose(const struct backlog *b)
 {
@@ -63,14 +63,16 @@ static bool may_propose(const struct backlog *b)
 static void propose_due(struct backlog *b)
 {
 	while (!list_empty(&b->due) && may_propose(b)) {
-		struct expiry *e = list_of(b->due.next, struct expiry, node);
+		struct expiry *e =
+		    list_of(b->due.next, struct expiry, task.node);
 		const struct cmd cmd = {.type = CMD_SESSION_EXPIRE,
 		    .space = TALLY_SPACE_KEYS,
 		    .session = {.id = e->session, .renewals = e->renewals}};
 
-		e->proposal.on_done = on_expired;
-		e->proposal.arg = b;
-		list_del(&e->node);
+		/* A direct proposal is never forwarded to a new leader. */
+		e->proposal = (struct proposal){
+		    .direct = true, .on_done = on_result, .arg = b};
+		list_del(&e->task.node);
 		if (host_propose(b->service->host, &cmd, &e->proposal)) {
 			free(e);
 			return;
@@ -79,9 +81,10 @@ static void propose_due(struct backlog *b)
 	}
 }
 
-static void on_expired(struct proposal *p)
+static void on_expired(struct task *t)
 {
-	struct expiry *e = list_of(p, struct expiry, proposal);
+	struct expiry *e = list_of(t, struct expiry, task);
+	struct proposal *p = &e->proposal;
 	struct backlog *b = p->arg;
 
 	if (!p->err && !p->result.err) {
@@ -97,6 +100,16 @@ static void on_expired(struct proposal *p)
 		propose_due(b);
 	host_proposal_fini(p);
 	free(e);
+}
+
+/* Runs on any thread. */
+static void on_result(struct proposal *p)
+{
+	struct expiry *e = list_of(p, struct expiry, proposal);
+	const struct backlog *b = p->arg;
+
+	e->task.run = on_expired;
+	host_post(b->service->host, &e->task);
 }
 
 /* --- Scans */
@@ -127,7 +140,7 @@ static void forget_scan(struct lease_expiry *s)
 		struct list *due;
 
 		while ((due = list_pop(&b->due)))
-			free(list_of(due, struct expiry, node));
+			free(list_of(due, struct expiry, task.node));
 		b->cost_ns = 0;
 		if (b->in_flight)
 			continue;
@@ -148,7 +161,7 @@ static int on_session(const struct lock_session *session, void *arg)
 	e->renewals = session->renewals;
 	if (session->name.len)
 		memcpy(e->holder, session->name.p, session->name.len);
-	list_add_tail(&backlog_get(s, session->tenant)->due, &e->node);
+	list_add_tail(&backlog_get(s, session->tenant)->due, &e->task.node);
 	return 0;
 }
 
