@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "daemon/api/reply.h"
+#include "daemon/service/pace.h"
 
 enum {
 	IPV6_CLIENT_LEN = 8, /* one client usually owns a whole /64 */
@@ -147,6 +148,31 @@ int rate_limit_charge(struct request *r, enum metrics_category category)
 	    tightest.left);
 	http_req_add_headers(r->http, lines);
 	return is_allowed ? 0 : refuse(l, r, category, tightest.wait_s);
+}
+
+int rate_limit_run(struct request *r, int (*handler)(struct request *r))
+{
+	const struct client *c = &r->client;
+	int64_t delay_ns, since_ns;
+	int err;
+
+	if (!c->data_rate || r->op->kind == OP_WRITE ||
+	    r->op->kind == OP_SYSTEM)
+		return handler(r);
+	delay_ns = pace_read_delay_ns(r->host, c->tenant);
+	if (delay_ns) {
+		const unsigned wait_s = (unsigned)howmany(delay_ns, NS_PER_S);
+
+		reply_header(r, "Retry-After: %u", wait_s);
+		return request_fail(r, TALLY_ERATE,
+		    "this tenant has a rate limit, and its earlier reads have taken too much of the node's time; retry in %u s",
+		    wait_s);
+	}
+	since_ns = tally_clock_thread_ns();
+	err = handler(r);
+	pace_charge_read(
+	    r->host, c->tenant, tally_clock_thread_ns() - since_ns);
+	return err;
 }
 
 static void on_close(struct host *h, void *state)

@@ -14,5 +14,10 @@ extern const struct service rate_limit_service;
 /* Charge the request to its limits. Returns 0 or TALLY_ERATE. */
 int rate_limit_charge(
     struct request *r, enum metrics_category category) TALLY_MUST_CHECK;
+/* Return handler(r). If r is a read of a tenant that has a rate limit, charge
+ * the tenant for the handler's processor time, or return TALLY_ERATE instead
+ * while earlier reads are unpaid (daemon/service/pace.h). */
+int rate_limit_run(
+    struct request *r, int (*handler)(struct request *r)) TALLY_MUST_CHECK;
 
 #endif

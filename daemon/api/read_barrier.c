@@ -22,6 +22,7 @@
 
 #include "base/test_hooks.h"
 #include "daemon/api/audit.h"
+#include "daemon/api/rate_limit.h"
 #include "fsm/fsm.h"
 #include "wire/api/op_args.h"
 
@@ -299,7 +300,7 @@ static int run_on_view(const struct read *rd)
 		err = request_access(r, r->view.path,
 		    r->op->flags & OP_METADATA ? 0 : QUERY_READ);
 	if (!err)
-		err = r->handler(r);
+		err = rate_limit_run(r, r->handler);
 	request_observe(r, r->start_ns);
 	return err;
 }

@@ -13,7 +13,7 @@
 #include "fsm/query.h"
 
 enum {
-	FREE_MS = 1,   /* of each write; the rate bounds that part */
+	FREE_MS = 1,   /* of each request; the rate bounds that part */
 	SLOWDOWN = 10, /* the charge for one unit of execution time */
 	/* The charges that an idle tenant need not wait for. */
 	CREDIT_MS = 10000,
@@ -45,19 +45,21 @@ struct pacer {
 
 /* --- Accounts */
 
-static struct pacer *pacer_of(const struct pace_ticket *t)
+static struct tally_bytes tenant_of(const struct pace_ticket *t)
 {
-	return host_state(t->host, &pace_service);
+	return tally_bytes(t->tenant, t->tenant_len);
 }
 
-static struct account *account_find(const struct pace_ticket *t)
+static struct account *account_find(struct host *h, struct tally_bytes tenant)
 {
-	list_each(i, &pacer_of(t)->accounts)
+	struct pacer *s = host_state(h, &pace_service);
+
+	list_each(i, &s->accounts)
 	{
 		struct account *a = list_of(i, struct account, node);
 
-		if (tally_bytes_eq(tally_bytes(a->tenant, a->tenant_len),
-			tally_bytes(t->tenant, t->tenant_len)))
+		if (tally_bytes_eq(
+			tally_bytes(a->tenant, a->tenant_len), tenant))
 			return a;
 	}
 	return NULL;
@@ -65,44 +67,54 @@ static struct account *account_find(const struct pace_ticket *t)
 
 static void on_poll(uv_timer_t *timer);
 
-static struct account *account_get(const struct pace_ticket *t)
+static struct account *account_get(struct host *h, struct tally_bytes tenant)
 {
-	struct account *a = account_find(t);
-	struct pacer *s = pacer_of(t);
+	struct account *a = account_find(h, tenant);
+	struct pacer *s = host_state(h, &pace_service);
 
 	if (a)
 		return a;
+	tally_assert(tenant.len <= sizeof(a->tenant));
 	a = tally_new(struct account);
 	list_init(&a->waiting);
-	a->tenant_len = t->tenant_len;
-	memcpy(a->tenant, t->tenant, t->tenant_len);
+	a->tenant_len = (uint8_t)tenant.len;
+	if (tenant.len)
+		memcpy(a->tenant, tenant.p, tenant.len);
 	if (list_empty(&s->accounts))
 		(void)uv_timer_start(&s->poll, on_poll, POLL_MS, POLL_MS);
 	list_add_tail(&s->accounts, &a->node);
 	return a;
 }
 
+/* Return the time until a debt is within the credit, or 0. */
+static int64_t delay_ns(
+    const struct account *a, enum pace_debt debt, int64_t now_ns)
+{
+	return MAX(
+	    a->paid_ns[debt] - now_ns - (int64_t)CREDIT_MS * NS_PER_MS, 0);
+}
+
 static bool is_in_debt(
     const struct account *a, const struct pace_ticket *t, int64_t now_ns)
 {
-	return a->paid_ns[t->debt] - now_ns > (int64_t)CREDIT_MS * NS_PER_MS;
+	return delay_ns(a, t->debt, now_ns) > 0;
 }
 
-static void charge(struct account *a, const struct pace_ticket *t)
+static void charge(struct account *a, enum pace_debt debt, int64_t cost_ns)
 {
-	const int64_t excess_ns = t->proposal->cost_ns - FREE_MS * NS_PER_MS;
+	const int64_t excess_ns = cost_ns - FREE_MS * NS_PER_MS;
 	const int64_t now_ns = tally_clock_mono_ns();
 
 	if (excess_ns <= 0)
 		return;
-	a->paid_ns[t->debt] =
-	    MAX(a->paid_ns[t->debt], now_ns) +
+	a->paid_ns[debt] =
+	    MAX(a->paid_ns[debt], now_ns) +
 	    MIN(excess_ns * SLOWDOWN, (int64_t)CHARGE_MAX_MS * NS_PER_MS);
-	if (a->is_reported || !is_in_debt(a, t, now_ns))
+	if (a->is_reported || !delay_ns(a, debt, now_ns))
 		return;
 	a->is_reported = true;
 	tally_log(TALLY_LOG_WARN,
-	    "delaying a tenant's writes, because they have held up all others and it has a rate limit",
+	    "delaying a tenant's requests, because they have held up all others and it has a rate limit",
 	    F_BYTES("tenant_id", tally_bytes(a->tenant, a->tenant_len)), F_END);
 }
 
@@ -203,11 +215,11 @@ static void release(struct account *a)
 static void on_result(struct proposal *p)
 {
 	struct pace_ticket *t = p->arg;
-	struct account *a = account_find(t);
+	struct account *a = account_find(t->host, tenant_of(t));
 
 	/* The service may have closed. */
 	if (a) {
-		charge(a, t);
+		charge(a, t->debt, p->cost_ns);
 		a->in_flight--;
 		a->is_visiting &= !t->may_visit_tree;
 		release(a);
@@ -221,7 +233,7 @@ static int admit(struct pace_ticket *t)
 
 	if (t->host->is_stopping)
 		return TALLY_ENOQUORUM;
-	a = account_get(t);
+	a = account_get(t->host, tenant_of(t));
 	/* It must not overtake writes whose wait has ended since the poll. */
 	if (!must_wait(a, t, tally_clock_mono_ns()))
 		release(a);
@@ -343,6 +355,22 @@ int pace_post(struct host *h, const struct cmd *cmd, struct proposal *p,
 	t->task.run = run_posted;
 	host_post(h, &t->task);
 	return 0;
+}
+
+/* --- Reads */
+
+int64_t pace_read_delay_ns(struct host *h, struct tally_bytes tenant)
+{
+	const struct account *a = account_find(h, tenant);
+
+	return a ? delay_ns(a, PACE_READS, tally_clock_mono_ns()) : 0;
+}
+
+void pace_charge_read(
+    struct host *h, struct tally_bytes tenant, int64_t cost_ns)
+{
+	if (cost_ns > FREE_MS * NS_PER_MS && !h->is_stopping)
+		charge(account_get(h, tenant), PACE_READS, cost_ns);
 }
 
 /* --- Life cycle */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Pacing of the writes of tenants that have a rate limit.
+ * Pacing of the requests of tenants that have a rate limit.
  *
  * All writes wait while the state machine executes one. The rate does not bound
  * that time, since a short request can rename a tree, or rewrite a large value
@@ -12,6 +12,9 @@
  *
  * A burst would precede its charge, so few writes are in flight at once, and
  * only one that may visit a tree. Renewals and API keys never wait.
+ *
+ * Likewise, all of a node's clients wait while its API thread runs a read. That
+ * time is a fourth debt, during which reads are refused.
  */
 #ifndef TALLY_DAEMON_SERVICE_PACE_H
 #define TALLY_DAEMON_SERVICE_PACE_H
@@ -20,7 +23,7 @@
 
 extern const struct service pace_service;
 
-enum pace_debt { PACE_ENTRIES, PACE_TREES, PACE_LOCKS, PACE_DEBTS };
+enum pace_debt { PACE_ENTRIES, PACE_TREES, PACE_LOCKS, PACE_READS, PACE_DEBTS };
 
 /* The state of one paced proposal. All but waited_ns is private to pace.c. */
 struct pace_ticket {
@@ -50,5 +53,12 @@ int pace_propose(struct host *h, const struct cmd *cmd, struct proposal *p,
  * completes unexecuted with TALLY_ERATE. */
 int pace_post(struct host *h, const struct cmd *cmd, struct proposal *p,
     struct pace_ticket *t) TALLY_MUST_CHECK;
+
+/* Return how long the tenant must wait until it may read, or 0. API thread
+ * only. */
+int64_t pace_read_delay_ns(struct host *h, struct tally_bytes tenant);
+/* Charge it for a read that has occupied the API thread for cost_ns. */
+void pace_charge_read(
+    struct host *h, struct tally_bytes tenant, int64_t cost_ns);
 
 #endif

@@ -26,6 +26,11 @@ tally_nsec tally_clock_mono_ns(void)
 	return clock_get(CLOCK_MONOTONIC);
 }
 
+tally_nsec tally_clock_thread_ns(void)
+{
+	return clock_get(CLOCK_THREAD_CPUTIME_ID);
+}
+
 tally_msec tally_clock_mono_ms(void)
 {
 	return tally_clock_mono_ns() / NS_PER_MS;

@@ -27,6 +27,8 @@ tally_nsec tally_clock_mono_ns(void);
 tally_msec tally_clock_mono_ms(void);
 /* Monotonic time including suspend (CLOCK_BOOTTIME), for leases. */
 tally_msec tally_clock_boot_ms(void);
+/* Processor time of the calling thread (CLOCK_THREAD_CPUTIME_ID). */
+tally_nsec tally_clock_thread_ns(void);
 /* Format as "2026-11-21T11:32:00.123Z" (RFC 3339). */
 void tally_clock_rfc3339(tally_nsec real_ns, char out[32]);
 /* Parse a time between 1970 and 2261: as in RFC 3339, such as

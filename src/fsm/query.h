@@ -168,6 +168,10 @@ int query_locks(struct store_txn *t, enum lock_kind kind, uint64_t ino,
     query_lock_fn on_lock, void *arg) TALLY_MUST_CHECK;
 int query_session_locks(struct store_txn *t, uint64_t id, query_lock_fn on_lock,
     void *arg) TALLY_MUST_CHECK;
+/* Visit all locks of each file on which one of the tenant's sessions has any,
+ * in order of the inode numbers. */
+int query_tenant_locks(struct store_txn *t, uint32_t tenant,
+    query_lock_fn on_lock, void *arg) TALLY_MUST_CHECK;
 /* Find the grant with the lowest offset that conflicts with want, as F_GETLK
  * does. */
 int query_lock_test(struct store_txn *t, enum lock_kind kind, uint64_t ino,

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A tenant with a rate limit cannot occupy the leader with short requests that take long."""
+"""A tenant with a rate limit cannot occupy a node with short requests that take long."""
 import contextlib
 import itertools
 import re
 import socket
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -17,7 +18,7 @@ names = (f"t{n}" for n in itertools.count())
 
 @pytest.fixture(scope="module")
 def cluster(module_sandbox):
-    return Cluster(module_sandbox).keep_leader().start()
+    return Cluster(module_sandbox).keep_leader().name_members().start()
 
 
 def new_tenant(node, rate=RATE):
@@ -115,7 +116,7 @@ def test_others_write_between_long_commands(cluster, attack, place):
 
 
 def delays(node):
-    return node.log().count("delaying a tenant's writes")
+    return node.log().count("delaying a tenant's requests")
 
 
 def test_reverts_are_charged(cluster):
@@ -205,6 +206,50 @@ def test_expired_sessions_do_not_queue_before_those_of_others(sandbox):
         return re.findall(r"not renewed in time.*holder\W+(\w+)", node.log())
     wait_for(lambda: len(holders()) == len(sessions))
     assert holders().index("other") < 10
+
+
+def test_expiries_are_not_forwarded_to_a_new_leader(cluster):
+    leader, successor = cluster.leader(), cluster.followers()[0]
+    tenant, lease_s = new_tenant(leader), 4
+    with ThreadPoolExecutor() as pool:
+        with successor.paused():
+            session = new_session(tenant, lease_s)
+            lapsed = time.monotonic() + lease_s + 2
+            transfer = pool.submit(leader.tally, "leader", "transfer", successor.name)
+            wait_for(lambda: time.monotonic() > lapsed, "the lease to lapse during the transfer")
+        transfer.result()
+    tenant.must("POST", f"lock/renew?session={session}")
+
+
+def crowd(t, files):
+    """Return a session that has a thousand locks on each file."""
+    session = new_session(t)
+    with ThreadPoolExecutor(8) as pool:
+        for file in range(files):
+            t.must("POST", f"set?key={file}")
+            target = f"fs/lock?path={file}&session={session}&shared=true&wait=1&owner="
+            list(pool.map(lambda owner: t.must("POST", f"{target}{owner}"), range(1000)))
+    return session
+
+
+def test_slow_reads_are_refused_for_a_while(sandbox):
+    node = Node(sandbox).start()
+    greedy, other = new_tenant(node), new_tenant(node)
+    session = crowd(greedy, 2)
+    with repeating(lambda: greedy.request("GET", "locks?limit=10000")) as responses:
+        wait_for(lambda: any(r.status != 200 for r in responses))
+        other.must("GET", "locks")
+        greedy.must("POST", f"lock/renew?session={session}")
+    refused(next(r for r in responses if r.status != 200), "ERATE", "the node's time")
+    wait_for(lambda: len(greedy.request("GET", "locks?limit=10000").json.get("locks", [])) == 2000)
+
+
+def test_waiters_that_wake_together_are_charged(sandbox):
+    greedy = new_tenant(Node(sandbox).start())
+    session = crowd(greedy, 4)
+    target = f"lock/wait?session={session}&seen=0&timeout_ms=1"
+    with repeating(lambda: greedy.request("GET", target).status, 200) as statuses:
+        wait_for(lambda: 429 in statuses)
 
 
 def test_a_delayed_write_is_dropped_when_its_client_closes(cluster):

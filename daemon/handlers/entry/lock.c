@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "daemon/api/rate_limit.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/cluster_clock.h"
@@ -425,7 +426,6 @@ int handle_lock_show(struct request *r, const struct lock_show_args *a)
 
 struct lock_listing {
 	struct request *request;
-	const struct lock_session *session; /* the one being listed */
 	uint64_t skip;
 	uint64_t left;
 };
@@ -486,6 +486,7 @@ static int on_listed_lock(
 {
 	struct lock_listing *l = arg;
 	struct request *r = l->request;
+	struct lock_session session;
 	uint8_t buf[TALLY_PATH_MAX];
 	struct tally_bytes path;
 	const char *space;
@@ -499,6 +500,9 @@ static int on_listed_lock(
 		return err == TALLY_EACCES ? 0 : err;
 	if (!is_in_listing(r, path, space))
 		return 0;
+	err = query_session(r->view.txn, e->session, &session);
+	if (err || session.tenant != r->view.scope.tenant)
+		return err;
 	if (l->skip) {
 		l->skip--;
 		return 0;
@@ -506,7 +510,7 @@ static int on_listed_lock(
 	if (!l->left--)
 		return TALLY_EINTR;
 	put_lock(&r->json, kind, e);
-	put_holder(&r->json, l->session);
+	put_holder(&r->json, &session);
 	if (space) {
 		json_str(&r->json, "space", space);
 		json_bytes(&r->json, "key", path);
@@ -514,17 +518,6 @@ static int on_listed_lock(
 	json_u64_str(&r->json, "ino", ino);
 	json_end(&r->json);
 	return r->out.err;
-}
-
-static int on_listed_session(const struct lock_session *s, void *arg)
-{
-	struct lock_listing *l = arg;
-	const struct view *v = &l->request->view;
-
-	if (!s->held || s->tenant != v->scope.tenant)
-		return 0;
-	l->session = s;
-	return query_session_locks(v->txn, s->id, on_listed_lock, l);
 }
 
 int handle_lock_list(struct request *r, const struct lock_list_args *a)
@@ -535,7 +528,8 @@ int handle_lock_list(struct request *r, const struct lock_list_args *a)
 	int err;
 
 	json_array(reply_begin(r), "locks");
-	err = query_sessions(r->view.txn, on_listed_session, &l);
+	err = query_tenant_locks(
+	    r->view.txn, r->view.scope.tenant, on_listed_lock, &l);
 	return err && err != TALLY_EINTR ? err : reply_page(r, err != 0);
 }
 
@@ -651,6 +645,14 @@ static void on_gone(struct http_req *req, void *arg)
 	waiter_end(arg, 0);
 }
 
+/* r->context points to the waiter. */
+static int reply_to_waiter(struct request *r)
+{
+	const struct lock_waiter *w = r->context;
+
+	return reply_waits(r, r->view.txn, w->args->session);
+}
+
 /* Respond to the waiters that have news or whose deadline is before now_ms. */
 static void examine(struct host *h, struct lock_state *s, tally_msec now_ms)
 {
@@ -662,9 +664,10 @@ static void examine(struct host *h, struct lock_state *s, tally_msec now_ms)
 	{
 		struct lock_waiter *w = list_of(i, struct lock_waiter, node);
 
-		if (now_ms >= w->deadline_ms || has_news(t, w->args))
-			waiter_end(
-			    w, reply_waits(w->request, t, w->args->session));
+		if (now_ms < w->deadline_ms && !has_news(t, w->args))
+			continue;
+		w->request->view.txn = t;
+		waiter_end(w, rate_limit_run(w->request, reply_to_waiter));
 	}
 }
 
@@ -743,7 +746,7 @@ int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
 	err = request_hold(r, SHARE_LOCK_WAITS, 1, WAITERS_MAX);
 	if (err)
 		return err;
-	w = arena_alloc(&r->arena, sizeof(*w));
+	w = r->context = arena_alloc(&r->arena, sizeof(*w));
 	w->request = request_ref(r);
 	w->args = a;
 	w->deadline_ms =

@@ -4,8 +4,10 @@
 
 #include "fsm/query.h"
 
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "fsm/fsm.h"
 
 int query_lock_counts(struct store_txn *t, struct lock_counts *out)
@@ -103,10 +105,18 @@ static int on_own(
 	return e->session == o->session ? o->on_lock(kind, ino, e, o->arg) : 0;
 }
 
-int query_session_locks(
-    struct store_txn *t, uint64_t id, query_lock_fn on_lock, void *arg)
+struct locked_file {
+	uint64_t ino;
+	enum lock_kind kind;
+};
+
+typedef int locked_file_fn(
+    struct store_txn *t, struct locked_file file, void *arg);
+
+/* Visit the files on which a session has locks. */
+static int each_file(
+    struct store_txn *t, uint64_t session, locked_file_fn *visit, void *arg)
 {
-	struct query_own own = {id, on_lock, arg};
 	uint8_t low[LOCK_SESSION_KEY_LEN];
 	struct tally_bytes key, value;
 	struct store_iter *it;
@@ -114,18 +124,89 @@ int query_session_locks(
 
 	if (err)
 		return err;
-	err = store_iter_seek(it, lock_session_key(low, id), &key, &value);
+	err = store_iter_seek(it, lock_session_key(low, session), &key, &value);
 	if (!err)
 		err = store_iter_next(it, &key, &value);
 	while (!err && key.len == LOCK_HELD_KEY_LEN &&
 	       memcmp(key.p, low, sizeof(low)) == 0) {
-		err = query_locks(t, (enum lock_kind)key.p[8],
-		    get_be64(key.p + 9), on_own, &own);
+		const struct locked_file file = {
+		    get_be64(key.p + 9), (enum lock_kind)key.p[8]};
+
+		err = visit(t, file, arg);
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}
 	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+static int on_own_file(struct store_txn *t, struct locked_file file, void *arg)
+{
+	return query_locks(t, file.kind, file.ino, on_own, arg);
+}
+
+int query_session_locks(
+    struct store_txn *t, uint64_t id, query_lock_fn on_lock, void *arg)
+{
+	struct query_own own = {id, on_lock, arg};
+
+	return each_file(t, id, on_own_file, &own);
+}
+
+/* The files that a tenant's sessions have locked, with repetitions. */
+struct query_files {
+	struct store_txn *txn;
+	uint32_t tenant;
+	struct locked_file *v;
+	size_t n, cap;
+};
+
+static int on_tenant_file(
+    struct store_txn *t, struct locked_file file, void *arg)
+{
+	struct query_files *q = arg;
+
+	(void)t;
+	if (q->n == q->cap) {
+		q->cap = q->cap ? 2 * q->cap : 64;
+		q->v = tally_realloc(q->v, q->cap * sizeof(*q->v));
+	}
+	q->v[q->n++] = file;
+	return 0;
+}
+
+static int on_tenant_session(const struct lock_session *s, void *arg)
+{
+	struct query_files *q = arg;
+
+	if (!s->held || s->tenant != q->tenant)
+		return 0;
+	return each_file(q->txn, s->id, on_tenant_file, q);
+}
+
+static int compare_files(const void *first, const void *second)
+{
+	const struct locked_file *a = first, *b = second;
+
+	if (a->ino != b->ino)
+		return a->ino < b->ino ? -1 : 1;
+	return (int)a->kind - (int)b->kind;
+}
+
+int query_tenant_locks(
+    struct store_txn *t, uint32_t tenant, query_lock_fn on_lock, void *arg)
+{
+	struct query_files q = {.txn = t, .tenant = tenant};
+	int err = query_sessions(t, on_tenant_session, &q);
+
+	if (q.n)
+		qsort(q.v, q.n, sizeof(*q.v), compare_files);
+	for (size_t i = 0; !err && i < q.n; i++)
+		if (!i || compare_files(&q.v[i - 1], &q.v[i]))
+			err = query_locks(
+			    t, q.v[i].kind, q.v[i].ino, on_lock, arg);
+	free(q.v);
+	return err;
 }
 
 struct query_test {
