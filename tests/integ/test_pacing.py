@@ -32,12 +32,12 @@ def fill(t, batches=16):
         t.must("POST", "txn", {"then": keys})
 
 
-def link(t, count):
-    """Create a value of a megabyte with the names 0, 1, and so on."""
+def link(t, count, size=1000000):
+    """Create a value with the names 0, 1, and so on."""
     t.must("POST", "set?key=0")
     for n in range(1, count):
         t.must("POST", f"fs/link?from=0&to={n}")
-    t.must("POST", "fs/truncate?path=0&size=1000000")
+    t.must("POST", f"fs/truncate?path=0&size={size}")
 
 
 # Each attack prepares the tenant's data, and returns a function that sends one request.
@@ -157,7 +157,8 @@ def test_a_write_that_waits_too_long_is_not_applied(cluster):
 
 def test_a_burst_is_not_admitted_before_its_charge(sandbox):
     greedy = new_tenant(Node(sandbox).start(), rate=500)
-    link(greedy, 128)
+    # The nine that are in flight must end within 10 s, even under a sanitizer.
+    link(greedy, 128, size=125000)
     with ThreadPoolExecutor(120) as pool:
         responses = list(pool.map(lambda n: greedy.request("POST", f"fs/unlink?path={n}"), range(120)))
     assert {r.status for r in responses} == {200, 503}
