@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tallytest import DEADLINE_S, Client, run, wait_for
+from tallytest.mount import start_proxy
 
 # The arguments; the exit status and a part of the error message.
 CASES = {
@@ -109,6 +110,15 @@ def test_an_interrupted_waiter_runs_nothing(sandbox, shared_node):
     waiter.terminate()
     assert finish(waiter) in ((143, ""), (-signal.SIGTERM, ""))
     assert finish(holder) == (0, "")
+
+
+def test_a_waiter_whose_poll_fails_asks_again_before_giving_up(sandbox, node):
+    gate = sandbox.write("hold", "")
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=gate, PROXY_HOLD_TEXT="lock/wait")
+    holder = hold(sandbox, node, "y")
+    waiter = enqueue(sandbox, node, "y", "-u", proxy, "--wait", "3")
+    assert finish(holder) == (0, "")
+    assert finish(waiter) == (0, "ran\n")
 
 
 def test_the_session_survives_a_crash_of_the_daemon(sandbox, node):

@@ -343,14 +343,20 @@ static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 static int lock_wait(struct lock_run *r)
 {
 	uint64_t seen = UINT64_MAX;
+	bool is_current = true;
 	int err = lock_request(r);
 
 	while (!err && !r->fence && !lock_signal && !r->lost &&
 	       !lock_was_rolled_back(r)) {
 		tally_msec now = tally_clock_mono_ms();
 
-		if (r->give_up && now >= r->give_up)
-			return TALLY_ELOCKED;
+		if (r->give_up && now >= r->give_up) {
+			/* A failed poll may have missed the grant. */
+			err = is_current ? 0 : lock_request(r);
+			if (!err && !r->fence)
+				return TALLY_ELOCKED;
+			break;
+		}
 		if (now >= r->renew) {
 			(void)lock_renew(r);
 			continue;
@@ -359,6 +365,7 @@ static int lock_wait(struct lock_run *r)
 		if (r->give_up && r->give_up - tally_clock_mono_ms() < now)
 			now = r->give_up - tally_clock_mono_ms();
 		err = lock_poll(r, &seen, now > 0 ? now : 0);
+		is_current = !err;
 		if (lock_is_transient(err))
 			err = 0; /* retry until the lease expires */
 	}
