@@ -2,6 +2,7 @@
 """A tenant with a rate limit cannot occupy a node with short requests that take long."""
 import contextlib
 import itertools
+import os
 import re
 import socket
 import threading
@@ -14,6 +15,8 @@ from tallytest import Cluster, Node, SlowClient, refused, response_of, wait_for
 THREADS = 4
 RATE = 100000  # which no test reaches
 names = (f"t{n}" for n in itertools.count())
+needs_speed = pytest.mark.skipif(os.environ["enable_sanitizers"] == "thread",
+                                 reason="under ThreadSanitizer, one attack can outlast a request")
 
 
 @pytest.fixture(scope="module")
@@ -104,6 +107,7 @@ def writes_per_attack(client, responses):
     return writes / (len(responses) - first)
 
 
+@needs_speed
 @pytest.mark.parametrize("attack, place", [
     (exchanges, "leader"), (exchanges, "follower"), (empty_applies, "follower"),
     (linked_writes, "follower"), (deadlock_searches, "follower")])
@@ -166,6 +170,7 @@ def test_a_burst_is_not_admitted_before_its_charge(sandbox):
         assert (greedy.request("GET", f"fs/stat?path={n}").status == 404) == (response.status == 200)
 
 
+@needs_speed
 def test_large_renames_do_not_delay_the_tenants_other_work(cluster):
     node = cluster.followers()[0]
     greedy, before = new_tenant(node), delays(node)
@@ -183,9 +188,9 @@ def test_large_renames_do_not_delay_the_tenants_other_work(cluster):
         wait_for(lambda: small_work() >= 4 * THREADS)
 
 
+@needs_speed
 def test_delayed_locks_stop_neither_renewals_nor_writes(sandbox):
-    node = Node(sandbox).start()
-    greedy = new_tenant(node)
+    greedy = new_tenant(Node(sandbox).start(), rate=5000)
     session = new_session(greedy)
     with repeating(deadlock_searches(greedy), 400) as responses:
         wait_for(lambda: any(r.status == 503 for r in responses))
