@@ -117,24 +117,13 @@ static int get_gaps(
 	return err;
 }
 
-/* Get the end of the gaps that cover path, as far as the client may know. */
-static int get_until(struct request *r, struct store_txn *t,
-    const struct query_scope *s, struct tally_bytes path, uint64_t *out)
-{
-	struct tally_bytes gaps;
-	const int err = get_gaps(t, s, &gaps);
-
-	return err ? err
-		   : query_gaps_until(
-			 t, s->tenant, &r->client.caller, gaps, path, out);
-}
-
 int past_read_fail(struct request *r, struct store_txn *t,
     const struct query_scope *s, struct tally_bytes path)
 {
 	const char *text = path.len ? (const char *)path.p : "";
-	uint64_t until;
-	const int err = get_until(r, t, s, path, &until);
+	struct tally_bytes gaps;
+	int err = get_gaps(t, s, &gaps);
+	const uint64_t until = history_gaps_until(gaps, path);
 
 	if (err)
 		return err;
@@ -155,9 +144,8 @@ int past_read_fail(struct request *r, struct store_txn *t,
 }
 
 /* Report whether the listing would have shown the path of a gap. */
-static bool lists_gap(struct request *r, const struct history_gap *g)
+static bool lists_path(struct request *r, struct tally_bytes path)
 {
-	const struct tally_bytes path = g->path;
 	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
 
 	return (r->args.target->type == ARG_PATH
@@ -165,9 +153,7 @@ static bool lists_gap(struct request *r, const struct history_gap *g)
 		       : tally_bytes_starts(path, r->args.path)) &&
 	       tally_bytes_starts(path, r->client.caller.prefix) &&
 	       !query_access_listed(r->view.txn, &r->view.scope,
-		   &r->client.caller, path, r->args.path.len) &&
-	       !query_access_gap(r->view.txn, r->view.scope.tenant,
-		   &r->client.caller, g, r->args.path.len);
+		   &r->client.caller, path, r->args.path.len);
 }
 
 static void put_gap(struct tally_buf *out, struct tally_bytes path)
@@ -189,19 +175,15 @@ static int check_gaps(struct request *r)
 	struct tally_reader in = tally_reader(gaps.p, gaps.len);
 	struct history_gap g;
 	struct tally_buf text = tally_buf(HTTP_HEAD_MAX);
-	uint64_t until;
 
 	if (err || !gaps.len)
 		return err;
 	if (r->args.target->type != ARG_PATH)
 		dir.len = tally_path_parent(dir);
-	err = get_until(r, r->view.txn, &r->view.scope, dir, &until);
-	if (err)
-		return err;
-	if (until > revision)
+	if (history_gaps_until(gaps, dir) > revision)
 		return past_read_fail(r, r->view.txn, &r->view.scope, dir);
 	while (text.len <= GAPS_SHOWN_BYTES && history_gap_take(&in, &g))
-		if (g.until > revision && lists_gap(r, &g))
+		if (g.until > revision && lists_path(r, g.path))
 			put_gap(&text, g.path);
 	if (text.len)
 		reply_header(r, "X-Tally-Gaps: %.*s%s",
@@ -239,7 +221,6 @@ static int run_on_history(struct past_read *rd)
 	int err;
 
 	v->scope.past = &rd->view;
-	rd->view.reader = &r->client.caller;
 	v->scope.now_ms = rd->now_ms;
 	rd->view.skipped = 0;
 	rd->view.is_paused = false;

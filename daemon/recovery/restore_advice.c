@@ -30,7 +30,6 @@ int restore_need_init(struct restore_need *out, struct store_txn *t,
 	struct fsm_tenant record = {0};
 	struct history_window w;
 	struct entry e;
-	uint64_t until;
 	int err = tenant.len ? tenant_get(t, tenant, &record) : 0;
 
 	*out = (struct restore_need){.space = space,
@@ -41,11 +40,9 @@ int restore_need_init(struct restore_need *out, struct store_txn *t,
 	if (tenant.len)
 		memcpy(
 		    out->tenant, tenant.p, MIN(tenant.len, TALLY_TENANT_MAX));
-	err = query_gaps_until(t, record.id, caller, w.gaps, path, &until);
-	if (err)
-		return err;
 	out->needs_saving =
-	    !history_is_on(&w.state) || until == HISTORY_EXCLUDED;
+	    !history_is_on(&w.state) ||
+	    history_gaps_until(w.gaps, path) == HISTORY_EXCLUDED;
 	path = tally_path_trim(path);
 	if (!path.len || tally_path_check(path))
 		return 0;

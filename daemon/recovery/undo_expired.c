@@ -292,15 +292,11 @@ int expired_refuse_latest(struct undo_expired *r, uint32_t tenant)
 	const struct undo_summary none = {.n[UNDO_F_PROBLEM] = UNDO_NO_MATCH};
 	struct expired_edit edit;
 	struct history_window w;
-	uint64_t until;
 	int err = history_window(r->txn, tenant, &w);
 
-	if (!err)
-		err = query_gaps_until(r->txn, tenant, &r->cmd->caller, w.gaps,
-		    r->cmd->key, &until);
 	if (err)
 		return err;
-	if (!w.first || until > w.first)
+	if (!w.first || history_gaps_until(w.gaps, r->cmd->key) > w.first)
 		return undo_explain(r->cmd, &none, r->msg);
 	err =
 	    find_latest(r->txn, r->cmd, tenant, w.first, SHAPE_UNKNOWN, &edit);

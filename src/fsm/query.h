@@ -89,16 +89,10 @@ int query_access_listed(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     size_t named) TALLY_MUST_CHECK;
 /* Likewise for a purged or excluded path, which stands for both namespaces. Its
- * earlier modes are unknown, so its directory must exist and admit the caller
- * now, and must also have done so when the gap ended. */
+ * earlier modes are unknown, so its directory must exist now. */
 int query_access_gap(struct store_txn *t, uint32_t tenant,
-    const struct cmd_caller *caller, const struct history_gap *gap,
+    const struct cmd_caller *caller, struct tally_bytes path,
     size_t named) TALLY_MUST_CHECK;
-/* Like history_gaps_until, for the gaps that a caller who has named path may
- * learn of. Returns 0 or a store error. */
-int query_gaps_until(struct store_txn *t, uint32_t tenant,
-    const struct cmd_caller *caller, struct tally_bytes gaps,
-    struct tally_bytes path, uint64_t *out) TALLY_MUST_CHECK;
 /* Check that the caller could open an inode of the tenant, in any namespace,
  * with at least one of the rights in want. A removed file has the modes of
  * query_removal, and passes without them. */

@@ -516,31 +516,13 @@ def test_no_report_names_a_hidden_entry(small_host, mode):
     assert not [name for name, page in pages.items() if "HIDDEN" in page]
 
 
-@pytest.mark.parametrize("verb", ["purge", "exclude"])
-def test_a_guess_of_a_hidden_gap_cannot_be_confirmed(small_host, verb):
-    """In each directory, the name `yes` has a gap, and `not` has never existed."""
+def test_a_purge_of_the_directory_forgets_a_secret_name(small_host):
     host = small_host()
-    hidden = ["keys/private", "keys/gone", "blobs/other"] + ["keys/team/again"] * (verb == "purge")
-    host.shell("root", f"mkdir -m 700 {' '.join(hidden)}; mkdir -m 711 keys/searchable")
-    for directory in *hidden, "keys/searchable":
-        host.shell("root", f"echo 1 >{directory}/yes; rm {directory}/yes")
-        host.node.tally("history", verb, f"{directory.split('/', 1)[1]}/yes", "--yes")
-    host.shell("root", "sync .; rm -rf keys/gone keys/team/again")
-    host.shell(ANN, "mkdir keys/team/again")
-    points = 1, int(host.node.api.get("/status")["revision"]) - 1
-    commands = ["history @", "revert @", "revert @ --since 1", "history @/below"]
-    commands += [f"{command} {point} {path}" for point in points for path in ("@", "@/below")
-                 for command in ("diff", "get --at", "stat --at", "list --at", "dump --at")]
-
-    def reports(path):
-        script = "; ".join(f"tally {c.replace('@', path)} 2>&1 || :" for c in commands)
-        return host.shell(ANN, script).out.replace(path, "@").splitlines()
-
-    for name in (directory.split("/", 1)[1] for directory in hidden):
-        assert reports(f"{name}/yes") == reports(f"{name}/not")
-    assert f"{verb}d" in host.shell(ANN, "tally get --at 1 searchable/yes 2>&1 || :").out
-    for command in "history status", "history", "diff 1", "list --at 1", "revert team --since 1":
-        assert "/yes" not in host.shell(ANN, f"tally {command} 2>&1 || :").out
+    host.shell("root", "mkdir -m 700 keys/team/old; echo 1 >keys/team/old/HIDDEN; rm -r keys/team/old")
+    assert "give its directory" in host.node.tally("history", "purge", "team/old/HIDDEN", "--yes").out
+    host.node.tally("history", "purge", "team/old", "--yes")
+    reports = host.shell(ANN, "mkdir keys/team/old; tally history status; tally history 2>&1").out
+    assert "team/old" in reports and "HIDDEN" not in reports
 
 
 @pytest.mark.parametrize("client", ["user", "key"])

@@ -184,16 +184,20 @@ void pair_put_patch(
 
 /* --- Gaps */
 
-/* Check that the client may learn of a gap that overlaps the top. */
+/* Return the part of a gap that lies within the top, in *path. Its modes of the
+ * past are unknown, so the current ones decide whether the client may
+ * see it. */
 static int gap_access(const struct comparison *c, struct store_txn *t,
-    uint32_t tenant, const struct history_gap *g)
+    uint32_t tenant, struct tally_bytes *path)
 {
-	const bool is_below = tally_path_within(g->path, c->top) &&
-			      tally_bytes_starts(g->path, c->caller->prefix);
-
-	if (!is_below && !tally_path_within(c->top, g->path))
+	if (tally_path_within(c->top, *path)) {
+		*path = c->top;
+		return 0;
+	}
+	if (!tally_path_within(*path, c->top) ||
+	    !tally_bytes_starts(*path, c->caller->prefix))
 		return TALLY_EACCES;
-	return query_access_gap(t, tenant, c->caller, g, c->top.len);
+	return query_access_gap(t, tenant, c->caller, *path, c->top.len);
 }
 
 int compare_put_gaps(const struct comparison *c, struct store_txn *t,
@@ -209,14 +213,13 @@ int compare_put_gaps(const struct comparison *c, struct store_txn *t,
 	while (!err && revision < w.last && history_gap_take(&in, &g)) {
 		if (g.until <= revision)
 			continue;
-		err = gap_access(c, t, tenant, &g);
+		err = gap_access(c, t, tenant, &g.path);
 		if (err) {
 			err = err == TALLY_EACCES ? 0 : err;
 			continue;
 		}
 		json_object(out, NULL);
-		json_bytes(
-		    out, "path", g.path.len < c->top.len ? c->top : g.path);
+		json_bytes(out, "path", g.path);
 		if (g.until != HISTORY_EXCLUDED)
 			json_u64(out, "until_revision", g.until);
 		json_end(out);

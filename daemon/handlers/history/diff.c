@@ -69,7 +69,6 @@ static int source_open(struct diff *d, const struct source *s, struct side *out)
 				 d->request->client.tenant, &out->scope);
 	}
 	err = side_open(out, d->txn, d->tenant, s->revision);
-	out->view.reader = d->compare.caller;
 	(void)snprintf(text, sizeof(text), "%" PRIu64, s->revision);
 	return err == TALLY_ERANGE
 		   ? point_fail_range(d->txn, d->tenant, text, &d->scan.job.msg)

@@ -21,14 +21,14 @@ enum {
 
 /* --- Status */
 
-static bool may_see(struct request *r, const struct history_gap *g)
+static bool may_see(struct request *r, struct tally_bytes path)
 {
 	const struct tally_bytes prefix = r->client.caller.prefix;
 
-	if (!tally_bytes_starts(g->path, prefix))
-		return !g->path.len || tally_path_under(prefix, g->path);
+	if (!tally_bytes_starts(path, prefix))
+		return !path.len || tally_path_under(prefix, path);
 	return !query_access_gap(
-	    r->view.txn, r->view.scope.tenant, &r->client.caller, g, 0);
+	    r->view.txn, r->view.scope.tenant, &r->client.caller, path, 0);
 }
 
 static void put_gaps(struct request *r, const struct history_window *w)
@@ -38,7 +38,7 @@ static void put_gaps(struct request *r, const struct history_window *w)
 
 	json_array(&r->json, "gaps");
 	while (history_gap_take(&in, &g)) {
-		if (g.until <= w->first || !may_see(r, &g))
+		if (g.until <= w->first || !may_see(r, g.path))
 			continue;
 		json_object(&r->json, NULL);
 		json_bytes(&r->json, "path", g.path);
@@ -348,6 +348,10 @@ static void describe_gap(
 		    "\nbackups and the archive still hold these versions; "
 		    "so do the Raft log and free pages until `tally compact`, "
 		    "and blob chunks until they are collected (blobs.grace)");
+	/* A gap has no modes by which it could be hidden. */
+	if (g->action != HISTORY_INCLUDE && tally_path_parent(g->path))
+		tally_buf_str(out,
+		    "\nthe tenant's users can learn this path; if it is a secret, give its directory instead");
 	if (is_dry)
 		tally_buf_str(
 		    out, "\nnothing was changed; add --yes to confirm");

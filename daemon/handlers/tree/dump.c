@@ -407,7 +407,6 @@ static int open_state(struct dump *d, uint64_t *out_revision)
 	err =
 	    history_view_open(d->txn, d->scope.tenant, *out_revision, &d->past);
 	d->past.skip_max = PAST_SKIP_MAX;
-	d->past.reader = &r->client.caller;
 	return err == TALLY_ERANGE ? point_fail_range(d->txn, d->scope.tenant,
 					 r->args.common.point, &r->msg)
 				   : err;

@@ -152,8 +152,7 @@ int query_access_listed(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Check the directory of a gap's path in both namespaces of a state. */
-static int access_gap_directory(struct store_txn *t, struct query_scope s,
+int query_access_gap(struct store_txn *t, uint32_t tenant,
     const struct cmd_caller *caller, struct tally_bytes path, size_t named)
 {
 	static const enum tally_space spaces[] = {
@@ -162,62 +161,17 @@ static int access_gap_directory(struct store_txn *t, struct query_scope s,
 	bool has_dir = false;
 
 	for (size_t i = 0; i < sizeof(spaces) / sizeof(*spaces); i++) {
-		struct tally_attr attr;
-		int err;
+		const struct query_scope s = {
+		    .space = spaces[i], .tenant = tenant};
+		int err = query_access_listed(t, &s, caller, path, named);
 
-		s.space = spaces[i];
-		err = query_access_listed(t, &s, caller, path, named);
 		if (!err)
-			err = query_stat(t, &s, dir, &attr);
-		if (err && err != TALLY_ENOTFOUND && err != TALLY_ENOTDIR)
+			err = query_access(t, &s, caller, dir, QUERY_READ);
+		if (err && err != TALLY_ENOTFOUND)
 			return err;
 		has_dir |= !err;
 	}
 	return has_dir ? 0 : TALLY_EACCES;
-}
-
-int query_access_gap(struct store_txn *t, uint32_t tenant,
-    const struct cmd_caller *caller, const struct history_gap *gap,
-    size_t named)
-{
-	struct query_scope s = {.tenant = tenant};
-	struct history_view then;
-	int err;
-
-	if (!(caller->flags & CMD_CALLER_CHECK_MODES))
-		return 0;
-	err = access_gap_directory(t, s, caller, gap->path, named);
-	if (err || gap->until == HISTORY_EXCLUDED)
-		return err;
-	/* The caller may have created the directory since. */
-	s.past = &then;
-	err = history_view_open(t, tenant, gap->until, &then);
-	if (!err)
-		err = access_gap_directory(t, s, caller, gap->path, named);
-	history_view_close(&then);
-	return err == TALLY_ERANGE ? TALLY_EACCES : err;
-}
-
-int query_gaps_until(struct store_txn *t, uint32_t tenant,
-    const struct cmd_caller *caller, struct tally_bytes gaps,
-    struct tally_bytes path, uint64_t *out)
-{
-	struct tally_reader in = tally_reader(gaps.p, gaps.len);
-	struct history_gap gap;
-
-	*out = 0;
-	while (history_gap_take(&in, &gap)) {
-		int err;
-
-		if (gap.until <= *out || !tally_path_within(path, gap.path))
-			continue;
-		err = query_access_gap(t, tenant, caller, &gap, path.len);
-		if (!err)
-			*out = gap.until;
-		else if (err != TALLY_EACCES)
-			return err;
-	}
-	return 0;
 }
 
 /* Check the modes that the file and its directories had at its removal. */

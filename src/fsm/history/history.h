@@ -83,9 +83,6 @@ struct history_view {
 	int64_t time_ns;  /* of the tenant's last change up to the revision */
 	bool has_changes; /* otherwise that is the beginning of the window */
 	struct tally_buf value; /* holds the last value built from deltas */
-	/* If this is set, paths are absent in the gaps that it may not learn
-	 * of; see query_access_gap. */
-	const struct cmd_caller *reader;
 
 	/* Unless skip_max is 0, a cursor that has passed over this many
 	 * consecutive paths sets is_paused and fails with TALLY_EAGAIN. Either

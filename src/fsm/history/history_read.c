@@ -8,7 +8,6 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "fsm/query.h"
 #include "store/chunk_index.h"
 
 /* --- lookups */
@@ -156,21 +155,6 @@ static int view_window(
 		   : 0;
 }
 
-/* Return the error for a lookup of a path that is within one of the gaps. */
-static int refuse_gap(struct store_txn *t, const struct history_view *v,
-    struct tally_bytes gaps, struct tally_bytes path)
-{
-	uint64_t until;
-	int err;
-
-	if (!v->reader)
-		return TALLY_ERANGE;
-	err = query_gaps_until(t, v->tenant, v->reader, gaps, path, &until);
-	if (err)
-		return err;
-	return until > v->revision ? TALLY_ERANGE : TALLY_ENOTFOUND;
-}
-
 int history_get(struct store_txn *t, struct history_view *v,
     struct tally_bytes key, enum history_detail detail, struct entry *out)
 {
@@ -179,7 +163,7 @@ int history_get(struct store_txn *t, struct history_view *v,
 
 	if (!err &&
 	    history_gaps_until(w.gaps, entry_key_path(key)) > v->revision)
-		err = refuse_gap(t, v, w.gaps, entry_key_path(key));
+		err = TALLY_ERANGE;
 	if (!err)
 		err = past_get(t, v, key, detail, out);
 	if (err || detail != HISTORY_CONTENTS || !out->is_blob)

@@ -138,18 +138,16 @@ bool undo_is_by_caller(
 	return claim.is_set && claim.uid == p->op.caller.uid;
 }
 
-int undo_may_see_gap(
-    struct undo_plan *p, const struct history_gap *gap, bool *out)
+int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out)
 {
 	const struct cmd_caller *caller = &p->op.caller;
 
-	*out = tally_path_within(p->op.key, gap->path) ||
-	       tally_bytes_starts(gap->path, caller->prefix) ||
-	       is_above_prefix(p, gap->path);
-	if (!*out)
+	*out = tally_path_within(p->op.key, path);
+	if (*out || (!tally_bytes_starts(path, caller->prefix) &&
+			!is_above_prefix(p, path)))
 		return 0;
-	return granted(query_access_gap(
-			   p->txn, p->scope.tenant, caller, gap, p->op.key.len),
+	return granted(query_access_gap(p->txn, p->scope.tenant, caller, path,
+			   p->op.key.len),
 	    out);
 }
 

@@ -117,7 +117,7 @@ static int record_gaps(struct selection *s, uint64_t first)
 		if (gap.until >= first &&
 		    (tally_path_within(gap.path, p->op.key) ||
 			tally_path_within(p->op.key, gap.path)))
-			err = undo_may_see_gap(p, &gap, &is_visible);
+			err = undo_may_see_gap(p, gap.path, &is_visible);
 		if (!is_visible)
 			continue;
 		tally_buf_put(&p->gaps, tenant, sizeof(tenant));
