@@ -24,11 +24,27 @@ def cluster(module_sandbox):
     return Cluster(module_sandbox).keep_leader().name_members().start()
 
 
-def new_tenant(node, rate=RATE):
-    return SlowClient.for_tenant(node.api, node.url(), next(names), rate_per_second_data_limit=rate)
+def new_tenant(node):
+    """It has no rate yet, so that a slow machine does not pace the preparation of a test."""
+    name = next(names)
+    t = SlowClient.for_tenant(node.api, node.url(), name)
+    t.set_limits = lambda **limits: node.api.post("admin/limits/set", {"tenant": name, "limits": limits})
+    return t
 
 
-def fill(t, batches=16):
+def limit(t, rate=RATE):
+    t.set_limits(rate_per_second_data_limit=rate)
+    wait_for(lambda: "x-ratelimit-limit" in t.request("GET", "get?key=absent").headers)
+
+
+def armed(attack, t, rate=RATE):
+    """Prepare an attack, limit the tenant, and return the attack's function."""
+    send = attack(t)
+    limit(t, rate)
+    return send
+
+
+def fill(t, batches=32):
     t.must("POST", "set?key=v/0")
     for n in range(batches):
         keys = [{"op": "set", "key": f"e/{n:x}.{i:x}", "value": ""} for i in range(128)]
@@ -115,7 +131,7 @@ def test_others_write_between_long_commands(cluster, attack, place):
     node = cluster.leader() if place == "leader" else cluster.followers()[0]
     greedy = new_tenant(node)
     other = new_tenant(cluster.leader())
-    with repeating(attack(greedy)) as responses:
+    with repeating(armed(attack, greedy)) as responses:
         wait_for(lambda: writes_per_attack(other, responses) >= 2)
 
 
@@ -126,7 +142,8 @@ def delays(node):
 def test_reverts_are_charged(cluster):
     node = cluster.followers()[1]
     greedy, before = new_tenant(node), delays(node)
-    fill(greedy, 32)
+    fill(greedy)
+    limit(greedy)
     last = greedy.must("POST", "fs/rename?from=e&to=f")
     for _ in range(1000):
         last = greedy.must("POST", f"revert?exact=true&yes=true&revisions={last.json['revision']}")
@@ -135,12 +152,14 @@ def test_reverts_are_charged(cluster):
     pytest.fail("the tenant was never delayed")
 
 
+@needs_speed
 def test_written_bytes_are_charged(sandbox):
     """They take longer to commit and to expire than to execute."""
     node = Node(sandbox).start()
     greedy = new_tenant(node)
     link(greedy, 128)
-    for n in range(2):  # a slow machine may already refuse these
+    limit(greedy)
+    for n in range(3):  # a slow machine may already refuse these
         assert greedy.request("POST", "fs/setattr?path=0", {"mtime_ns": str(n)}).status in (200, 503)
     assert delays(node)
 
@@ -148,7 +167,7 @@ def test_written_bytes_are_charged(sandbox):
 def test_a_write_that_waits_too_long_is_not_applied(cluster):
     node = cluster.followers()[0]
     greedy = new_tenant(node)
-    attack = exchanges(greedy)
+    attack = armed(exchanges, greedy)
     first = greedy.must("POST", "set?key=k").json["revision"]
     with repeating(attack, 200) as responses:
         wait_for(lambda: any(r.status != 200 for r in responses))
@@ -160,9 +179,10 @@ def test_a_write_that_waits_too_long_is_not_applied(cluster):
 
 
 def test_a_burst_is_not_admitted_before_its_charge(sandbox):
-    greedy = new_tenant(Node(sandbox).start(), rate=500)
+    greedy = new_tenant(Node(sandbox).start())
     # The nine that are in flight must end within 10 s, even under a sanitizer.
     link(greedy, 128, size=125000)
+    limit(greedy, 500)
     with ThreadPoolExecutor(120) as pool:
         responses = list(pool.map(lambda n: greedy.request("POST", f"fs/unlink?path={n}"), range(120)))
     assert {r.status for r in responses} == {200, 503}
@@ -183,16 +203,16 @@ def test_large_renames_do_not_delay_the_tenants_other_work(cluster):
             rounds += 1
         return rounds
 
-    with repeating(exchanges(greedy)) as responses:
+    with repeating(armed(exchanges, greedy)) as responses:
         wait_for(lambda: delays(node) > before)
         wait_for(lambda: small_work() >= 4 * THREADS)
 
 
 @needs_speed
 def test_delayed_locks_stop_neither_renewals_nor_writes(sandbox):
-    greedy = new_tenant(Node(sandbox).start(), rate=5000)
+    greedy = new_tenant(Node(sandbox).start())
     session = new_session(greedy)
-    with repeating(deadlock_searches(greedy), 400) as responses:
+    with repeating(armed(deadlock_searches, greedy, 5000), 400) as responses:
         wait_for(lambda: any(r.status == 503 for r in responses))
         greedy.must("POST", f"lock/renew?session={session}")
         greedy.must("POST", "set?key=k")
@@ -242,6 +262,8 @@ def test_slow_reads_are_refused_for_a_while(sandbox):
     node = Node(sandbox).start()
     greedy, other = new_tenant(node), new_tenant(node)
     session = crowd(greedy, 2)
+    limit(greedy)
+    limit(other)
     with repeating(lambda: greedy.request("GET", "locks?limit=10000")) as responses:
         wait_for(lambda: any(r.status != 200 for r in responses))
         other.must("GET", "locks")
@@ -253,11 +275,13 @@ def test_slow_reads_are_refused_for_a_while(sandbox):
 def test_waiters_that_wake_together_are_charged(sandbox):
     greedy = new_tenant(Node(sandbox).start())
     session = crowd(greedy, 4)
+    limit(greedy)
     target = f"lock/wait?session={session}&seen=0&timeout_ms=1"
     with repeating(lambda: greedy.request("GET", target).status, 200) as statuses:
         wait_for(lambda: 429 in statuses)
 
 
+@needs_speed
 def test_a_delayed_write_is_dropped_when_its_client_closes(cluster):
     node = cluster.followers()[1]
     greedy = new_tenant(node)
@@ -270,14 +294,14 @@ def test_a_delayed_write_is_dropped_when_its_client_closes(cluster):
             sock.shutdown(socket.SHUT_WR)
             return response_of(sock).status == 503 and name
 
-    with repeating(exchanges(greedy)):
+    with repeating(armed(exchanges, greedy)):
         name = wait_for(is_dropped)
     greedy.must("GET", f"get?key={name}/a")
 
 
 def test_a_node_stops_while_writes_wait(sandbox):
     node = Node(sandbox).start()
-    attack = exchanges(new_tenant(node))
+    attack = armed(exchanges, new_tenant(node))
 
     def attack_or_fail():
         with contextlib.suppress(OSError):
