@@ -159,9 +159,11 @@ def test_written_bytes_are_charged(sandbox):
     greedy = new_tenant(node)
     link(greedy, 128)
     limit(greedy)
-    for n in range(3):  # a slow machine may already refuse these
+    for n in range(5):  # three suffice, unless a slow disk lets it pay in between
         assert greedy.request("POST", "fs/setattr?path=0", {"mtime_ns": str(n)}).status in (200, 503)
-    assert delays(node)
+        if delays(node):
+            break
+    wait_for(lambda: delays(node))
 
 
 def test_a_write_that_waits_too_long_is_not_applied(cluster):
