@@ -408,15 +408,21 @@ int fsm_session_count_change(struct fsm_ctx *c, const struct cmd *op);
 int fsm_session_revoke(struct fsm_ctx *c, uint64_t id, struct cmd_result *r);
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits);
-/* Remove a session's grants and waits on one file. Up to *reclaimable grants
- * are recorded as expired, and subtracted from it. */
+/* How many more grants of a session may be recorded as expired. */
+struct fsm_reclaim_share {
+	uint32_t tenant;
+	uint32_t left;
+};
+/* Remove a session's grants and waits on one file, and pass each grant to
+ * fsm_reclaim_add. */
 int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
-    uint64_t session, uint32_t *reclaimable);
-/* Drop old expired grants, and return how many more may be recorded. */
-int fsm_reclaim_trim(struct fsm_ctx *c, uint32_t *out_left);
-/* Record a grant on l's file as expired. */
+    uint64_t session, struct fsm_reclaim_share *share);
+/* Drop old expired grants, and return the share of a session that expires. */
+int fsm_reclaim_trim(struct fsm_ctx *c, const struct lock_session *session,
+    struct fsm_reclaim_share *out);
+/* Record a grant on l's file as expired, unless the share is used up. */
 int fsm_reclaim_add(struct fsm_ctx *c, const struct fsm_locks *l,
-    const struct lock_entry *grant);
+    const struct lock_entry *grant, struct fsm_reclaim_share *share);
 /* Return TALLY_ELOCKED unless an expired grant of session covers request. */
 int fsm_reclaim_check(struct fsm_ctx *c, const struct fsm_locks *l,
     const struct lock_entry *request, uint64_t session);

@@ -120,6 +120,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_lock \
 	tests/unit/src/fsm/test_fsm_modes \
 	tests/unit/src/fsm/test_fsm_random \
+	tests/unit/src/fsm/test_fsm_reclaim \
 	tests/unit/src/fsm/test_fsm_rename \
 	tests/unit/src/fsm/test_fsm_restore \
 	tests/unit/src/fsm/test_fsm_undo \

@@ -512,7 +512,7 @@ static int lock_release_pairs(
 /* --- sessions and fences */
 
 int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
-    uint64_t session, uint32_t *reclaimable)
+    uint64_t session, struct fsm_reclaim_share *share)
 {
 	struct fsm_locks *l;
 	int err = lock_load(c, kind, ino, &l);
@@ -528,10 +528,8 @@ int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
 			i++;
 			continue;
 		}
-		if (l->v[i].fence && *reclaimable) {
-			--*reclaimable;
-			err = fsm_reclaim_add(c, l, &l->v[i]);
-		}
+		if (l->v[i].fence)
+			err = fsm_reclaim_add(c, l, &l->v[i], share);
 		lock_remove(l, i);
 	}
 	if (!err)

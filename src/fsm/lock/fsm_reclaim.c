@@ -5,12 +5,13 @@
  * Invariant: while an expired grant is recorded, no conflicting lock has been
  * granted since its session ended. Every grant therefore removes the records
  * that it conflicts with. Dropping a record is always safe, so their number and
- * age are simply limited. */
+ * age are simply limited. The places are shared out as sessions are. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 
@@ -27,9 +28,12 @@ struct expired_scan {
 	uint64_t session; /* that they reclaim from, or 0 */
 	int64_t now_ns;
 	uint32_t count;
+	uint32_t tenant;
+	uint32_t of_tenant; /* part of count */
 };
 
-/* Returns true to remove the record. e->fence is the time of the expiry. */
+/* Returns true to remove the record. e->fence is the time of the expiry, and
+ * e->wait the tenant of its session. */
 typedef bool expired_fn(const struct lock_entry *e, struct expired_scan *s);
 
 static struct tally_bytes file_prefix(
@@ -79,34 +83,44 @@ static bool is_too_old(const struct lock_entry *e, struct expired_scan *s)
 			    s->now_ns / NS_PER_S;
 
 	s->count += !is_old;
+	s->of_tenant += !is_old && e->wait == s->tenant;
 	return is_old;
 }
 
-int fsm_reclaim_trim(struct fsm_ctx *c, uint32_t *out_left)
+int fsm_reclaim_trim(struct fsm_ctx *c, const struct lock_session *session,
+    struct fsm_reclaim_share *out)
 {
 	static const uint8_t tag = LOCK_EXPIRED_TAG;
-	struct expired_scan s = {.now_ns = c->now_ns};
-	int err;
+	struct expired_scan s = {
+	    .now_ns = c->now_ns, .tenant = session->tenant};
+	const int err = expired_each(c, tally_bytes(&tag, 1), is_too_old, &s);
+	const int64_t of_others = s.count - s.of_tenant;
+	/* A tenant gets three quarters of what the others leave. Its ordinary
+	 * users get half of that, and leave the rest to their hosts' mounts. */
+	const int64_t most =
+	    (EXPIRED_MAX - of_others) * 3 / (session->is_of_user ? 8 : 4);
 
-	*out_left = 0;
-	err = expired_each(c, tally_bytes(&tag, 1), is_too_old, &s);
-	if (s.count < EXPIRED_MAX)
-		*out_left = EXPIRED_MAX - s.count;
+	out->tenant = session->tenant;
+	out->left = (uint32_t)MAX(most - s.of_tenant, 0);
 	return err;
 }
 
 int fsm_reclaim_add(struct fsm_ctx *c, const struct fsm_locks *l,
-    const struct lock_entry *grant)
+    const struct lock_entry *grant, struct fsm_reclaim_share *share)
 {
 	struct tally_buf *rec = &c->fsm->record;
 	struct lock_entry e = *grant;
 	uint8_t key[EXPIRED_KEY_LEN];
 
+	if (!share->left)
+		return 0;
+	share->left--;
 	(void)file_prefix(key, l);
 	put_be64(key + EXPIRED_FILE_LEN, e.session);
 	put_be64(key + EXPIRED_FILE_LEN + 8, e.owner);
 	put_be64(key + EXPIRED_FILE_LEN + 16, e.start);
 	e.fence = fsm_fence(c);
+	e.wait = share->tenant;
 	tally_buf_reset(rec);
 	lock_entries_encode(&e, 1, rec);
 	return rec->err

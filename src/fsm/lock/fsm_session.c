@@ -157,7 +157,8 @@ int fsm_session_new(
 {
 	struct lock_session s = {.ttl_ms = (uint32_t)op->lease_ms,
 	    .uid = op->uid,
-	    .name = op->holder};
+	    .name = op->holder,
+	    .is_of_user = c->caller.flags & CMD_CALLER_CHECK_MODES};
 	int err = fsm_tenant_create(c);
 
 	if (err)
@@ -200,8 +201,8 @@ static int session_first_held(
 }
 
 /* Release the session's locks, granting them to waiters, and remove it. */
-static int session_end(
-    struct fsm_ctx *c, uint64_t id, uint32_t tenant, uint32_t reclaimable)
+static int session_end(struct fsm_ctx *c, uint64_t id, uint32_t tenant,
+    struct fsm_reclaim_share share)
 {
 	uint8_t key[LOCK_SESSION_KEY_LEN];
 	enum lock_kind kind;
@@ -209,7 +210,7 @@ static int session_end(
 	int err;
 
 	while (!(err = session_first_held(c, id, &kind, &ino))) {
-		err = fsm_lock_drop(c, kind, ino, id, &reclaimable);
+		err = fsm_lock_drop(c, kind, ino, id, &share);
 		if (err)
 			return err;
 	}
@@ -252,7 +253,7 @@ int fsm_op_session(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_session s;
-	uint32_t reclaimable = 0;
+	struct fsm_reclaim_share share = {};
 	uint64_t id = 0;
 	int err;
 
@@ -283,7 +284,6 @@ int fsm_op_session(
 	r->number = s.s.held;
 	r->has_number = true;
 	if (op->type == CMD_SESSION_EXPIRE && s.s.held && !s.s.is_revoked)
-		err = fsm_reclaim_trim(c, &reclaimable);
-	return err ? err
-		   : session_end(c, op->session.id, s.s.tenant, reclaimable);
+		err = fsm_reclaim_trim(c, &s.s, &share);
+	return err ? err : session_end(c, op->session.id, s.s.tenant, share);
 }

@@ -69,6 +69,8 @@ static bool lock_read_bool(struct tally_reader *r)
 	return byte;
 }
 
+enum { SESSION_REVOKED = 1, SESSION_OF_USER = 2 };
+
 void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 {
 	tally_buf_le32(out, LOCK_VERSION);
@@ -81,7 +83,8 @@ void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 	tally_buf_le64(out, s->changes);
 	tally_buf_le64(out, s->abandoned);
 	tally_buf_le64(out, s->key_id);
-	tally_buf_u8(out, s->is_revoked);
+	tally_buf_u8(out, (s->is_revoked ? SESSION_REVOKED : 0) |
+			      (s->is_of_user ? SESSION_OF_USER : 0));
 	tally_buf_le16(out, (uint16_t)s->name.len);
 	tally_buf_put(out, s->name.p, s->name.len);
 }
@@ -90,6 +93,7 @@ int lock_session_decode(
     struct tally_bytes key, struct tally_bytes in, struct lock_session *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
+	uint8_t flags;
 	int err = lock_read_version(&r);
 
 	if (err)
@@ -106,7 +110,10 @@ int lock_session_decode(
 	out->changes = rd_le64(&r);
 	out->abandoned = rd_le64(&r);
 	out->key_id = rd_le64(&r);
-	out->is_revoked = lock_read_bool(&r);
+	flags = rd_u8(&r);
+	r.bad |= flags > (SESSION_REVOKED | SESSION_OF_USER);
+	out->is_revoked = flags & SESSION_REVOKED;
+	out->is_of_user = flags & SESSION_OF_USER;
 	out->name = rd_bytes(&r, rd_le16(&r));
 	if (r.bad || r.left || out->name.len > LOCK_NAME_MAX)
 		return TALLY_ECORRUPT;

@@ -51,6 +51,7 @@ struct lock_session {
 	/* It can neither be renewed nor pass a fence. Its locks block others
 	 * until it is closed or expires, so the holder has time to stop. */
 	bool is_revoked;
+	bool is_of_user; /* it was opened with CMD_CALLER_CHECK_MODES */
 };
 
 struct lock_entry {

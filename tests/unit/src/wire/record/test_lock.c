@@ -23,6 +23,7 @@ static void on_close(void)
 
 START_TEST(a_session_is_as_documented)
 {
+	enum { FLAGS_AT = 60 };
 	struct lock_session s = {.id = 0x0102030405060708,
 	    .ttl_ms = 0x11121314,
 	    .uid = 0x21222324,
@@ -60,12 +61,20 @@ START_TEST(a_session_is_as_documented)
 	ck_assert_int_eq(
 	    lock_session_decode(k, tally_buf_bytes(&b), &d), TALLY_ECORRUPT);
 	k.len++;
-	ck_assert(!d.is_revoked);
-	s.is_revoked = true;
-	tally_buf_reset(&b);
-	lock_session_encode(&s, &b);
-	ck_assert_int_eq(lock_session_decode(k, tally_buf_bytes(&b), &d), 0);
-	ck_assert(d.is_revoked);
+	for (int flags = 0; flags < 4; flags++) {
+		s.is_revoked = flags & 1;
+		s.is_of_user = flags & 2;
+		tally_buf_reset(&b);
+		lock_session_encode(&s, &b);
+		ck_assert_int_eq(b.p[FLAGS_AT], flags);
+		ck_assert_int_eq(
+		    lock_session_decode(k, tally_buf_bytes(&b), &d), 0);
+		ck_assert(d.is_revoked == s.is_revoked);
+		ck_assert(d.is_of_user == s.is_of_user);
+	}
+	b.p[FLAGS_AT] = 4;
+	ck_assert_int_eq(
+	    lock_session_decode(k, tally_buf_bytes(&b), &d), TALLY_ECORRUPT);
 	b.p[0] = LOCK_VERSION + 1;
 	ck_assert_int_eq(
 	    lock_session_decode(k, tally_buf_bytes(&b), &d), TALLY_EVERSION);
