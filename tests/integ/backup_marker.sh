@@ -108,7 +108,7 @@ test_a_claim_that_cannot_be_recorded_stops_no_backup() {
 	rm -r volume
 	tally backup accept
 	tally backup create
-	grep 'cannot record the claim' node/log
+	wait_for grep -q 'cannot record the claim' node/log
 	rmdir "$claim.tmp"
 	tally backup create
 	[ -e "volume/repo/$(cat "$claim")" ] || fail "the claim was never recorded"

@@ -128,6 +128,7 @@ if mount -t tmpfs -o size=64k tally "$work/small" 2>/dev/null; then
 	TALLY_LOG_OUTPUT=$log TALLY_LOG_ACCESS=yes start_daemon "$work/node"
 	has_dropped() { flood 1 && [ "$(metric tally_log_dropped_lines_total)" -gt 0 ]; }
 	flood 40
+	wait_for test -s "$log" # the first write reserves the space
 	cat /dev/zero >"$work/small/filler" 2>/dev/null || :
 	wait_closely has_dropped
 	expect_crash_report ABRT

@@ -24,6 +24,12 @@ client() { curl -s -o /dev/null -H "Authorization: Bearer $key" "$@"; }
 has() { tally --json logs "$1" --lines 10000 | jq -es "any($2)"; }
 expect_record() { has "$@" >/dev/null || fail "the $1 log lacks $2"; }
 
+# The file is written later than the logs in memory, but in the same order.
+wait_for_file() {
+	client -H 'X-Request-Id: last' "$api/ping"
+	wait_for grep -q '"request_id":"last"' "$log"
+}
+
 # Each request that is refused before it reaches a handler has one record.
 expect_one_record() { # CONDITION CURL_ARGUMENT...
 	client "${@:2}" || true
@@ -54,6 +60,7 @@ test_the_access_log_has_one_record_per_request() {
 		-H 'Access-Control-Request-Method: POST' "$api/bump"
 	! has access '.operation == "ready" or .operation == "logs"' || fail "noise in the access log"
 	! has server '.event == "http_request"' || fail "requests in the server log"
+	wait_for_file
 	# The guides' queries, unchanged except for the file.
 	jq -r '.path' "$log" | sort | uniq -c | sort -nr | grep -q '^ *1 /db/api/v1/no/such/route$'
 }
@@ -75,6 +82,7 @@ test_the_slow_log_has_slow_requests_but_no_streams() {
 	kill "$watcher"
 	wait_for has access '.operation == "watch"'
 	! has slow '.operation == "watch"' || fail "a stream counts as slow"
+	wait_for_file
 	# The guides' queries, unchanged except for the file.
 	grep -q "slow_query" "$log"
 	jq 'select(.duration_ms > 1000)' "$log" | grep -q '"operation": "get"'
@@ -92,6 +100,7 @@ test_the_security_log() {
 	wait_for has security '.event == "key_new_address"'
 	tally config log.slow_ms 5000 >/dev/null
 	expect_status 1 tally config log.level raft=loud
+	wait_for_file
 	# The guides' queries, unchanged except for the file.
 	[ "$(grep "authentication_failed" "$log" | jq -r '.ip_address' | sort | uniq -c | sort -nr | xargs)" = \
 		'3 127.0.0.1' ] || fail "failed attempts by address"
@@ -109,8 +118,7 @@ test_names_forge_nothing_and_nothing_confidential_is_logged() {
 	client -d '{"key":"q","value":"TOP-SECRET","ttl":"TOP-SECRET"}' "$api/set"
 	client "$api/get?key=$key"
 	client "$api/$key"
-	client -H 'X-Request-Id: last' "$api/ping"
-	wait_for grep -q '"request_id":"last"' "$log"
+	wait_for_file
 	! LC_ALL=C grep -n '[^ -~]' "$log" || fail "unprintable bytes in the log"
 	[ "$(jq -c . "$log" | wc -l)" = "$(wc -l <"$log")" ] || fail "a line is not one JSON object"
 	for name in server access slow security audit; do
