@@ -243,6 +243,23 @@ int open64(const char *path, int flags, ...)
 	return -1;
 }
 
+/* It is volatile, because glibc declares that dlsym never calls back. */
+static volatile typeof(&clock_gettime) real_clock_gettime;
+
+static int inject_stopped_clock(clockid_t, struct timespec *out)
+{
+	*out = (struct timespec){};
+	return 0;
+}
+
+/* dlsym is not reentrant, but calls free, in which AddressSanitizer reads the
+ * clock. This lookup is therefore the first, and is not repeated. */
+[[gnu::constructor]] static void inject_find_clock(void)
+{
+	real_clock_gettime = inject_stopped_clock;
+	real_clock_gettime = INJECT_REAL(clock_gettime);
+}
+
 /* Return the offset of a clock in seconds. */
 static long inject_clock(clockid_t id)
 {
@@ -254,7 +271,7 @@ static long inject_clock(clockid_t id)
 	long seconds;
 	bool is_suspend;
 
-	(void)INJECT_REAL(clock_gettime)(CLOCK_MONOTONIC, &now);
+	(void)real_clock_gettime(CLOCK_MONOTONIC, &now);
 	now_ns = now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
 	if (now_ns >= atomic_load(&next_ns)) {
 		atomic_store(&next_ns, now_ns + INJECT_CLOCK_NS);
@@ -273,8 +290,11 @@ static long inject_clock(clockid_t id)
 
 int clock_gettime(clockid_t id, struct timespec *out)
 {
-	int rc = INJECT_REAL(clock_gettime)(id, out);
+	int rc;
 
+	if (!real_clock_gettime) /* in another library's constructor */
+		inject_find_clock();
+	rc = real_clock_gettime(id, out);
 	if (rc == 0 && (id == CLOCK_REALTIME || id == CLOCK_BOOTTIME))
 		out->tv_sec += inject_clock(id);
 	return rc;
