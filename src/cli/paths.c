@@ -218,7 +218,7 @@ static int find_walked(struct walk *w, struct place *out)
 	return error ? error : append(out->path, tally_bytes_str(w->rest + 1));
 }
 
-static int find_place(const char *word, struct place *out)
+static int find_place_once(const char *word, struct place *out)
 {
 	struct walk w = {.dir_fd = AT_FDCWD};
 	int error = *word == '/' ? 0 : walk_current(&w);
@@ -231,6 +231,17 @@ static int find_place(const char *word, struct place *out)
 	if (w.dir_fd >= 0)
 		(void)close(w.dir_fd);
 	return error;
+}
+
+/* The mount may not have heard yet that the current directory was removed. */
+static int find_place(const char *word, struct place *out)
+{
+	const int error = find_place_once(word, out);
+
+	if (error != ESTALE)
+		return error;
+	(void)getxattr(".", TALLY_MOUNT_BARRIER, NULL, 0);
+	return find_place_once(word, out);
 }
 
 static enum tally_space space_of(const struct place *p)

@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from tallytest import run
-from tallytest.mount import Mount
+from tallytest.mount import Mount, start_proxy
 from tallytest.node import Node
 from tallytest.process import BUILD, SOURCE
 
@@ -109,6 +109,19 @@ def test_a_directory_that_has_moved_is_never_taken_for_its_old_name(host):
         tally set ./f 1""", path, status=(0, 2))
     assert "has moved" in result.err or host.node.tally("get", f"{name}/e/f")
     host.node.tally("get", f"{name}/d/f", status=1)
+
+
+@pytest.mark.parametrize("space", ["keys", "blobs"])
+def test_the_mount_may_hear_late_of_the_current_directory(host, sandbox, space):
+    _, name = team(host, space)
+    sandbox.dir.chmod(0o755)
+    proxy = start_proxy(sandbox, host.node, PROXY_FEED_DELAY_MS=300)
+    late = Mount(sandbox, host.node, "late", "allow_other", url=proxy).start().wait_until_caching()
+    shell(host, f"""n={name}; mkdir d e; echo 1 >d/f; sync .
+        cd d; stat .; tally rm -r $n/d --yes; tally history ./f | grep d/f
+        cd {late}$n/e; stat .; tally mv $n/e $n/moved; tally mkdir $n/e
+        tally set ./f 1 || test $? = 2""", f"{late}{name}")
+    host.node.tally("get", f"{name}/e/f", status=1)
 
 
 def test_subdir_links_and_bind_mounts(host, sandbox):
