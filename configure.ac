@@ -1,5 +1,5 @@
 AC_PREREQ([2.71])
-AC_INIT([tallyfs], [0.14.0], [bugs@example.org])
+AC_INIT([tallyfs], [0.15.0], [bugs@example.org])
 AC_CONFIG_SRCDIR([src/base/err.c])
 AC_CONFIG_AUX_DIR([build-aux])
 AC_CONFIG_MACRO_DIR([contrib/m4])

@@ -75,7 +75,7 @@ const char *tally_err_text(int err);
 const char *tally_err_name(int err);
 /* Map a code to a positive errno. */
 int tally_err_errno(int err);
-/* Return the release of the library, such as "0.14.0". */
+/* Return the release of the library, such as "0.15.0". */
 const char *tally_version(void);
 
 /* --- clients */
