@@ -62,17 +62,15 @@ enum {
 
 /* --- the mount's state */
 
-static int connect_remote(const struct fs *fs, const struct options *opts,
-    struct remote **out, struct tally_errmsg *msg)
+static int connect_remote(
+    const struct options *opts, struct remote **out, struct tally_errmsg *msg)
 {
 	return remote_new(&(struct remote_opts){.source = opts->source,
 			      .tenant = opts->tenant,
 			      .key_file = opts->keyfile,
 			      .ca_file = opts->ca,
-			      .linearizable = opts->linearizable,
 			      .timeout_ms = opts->timeout_ms,
-			      .slow_max = THREADS_SLOW_MAX,
-			      .owed_barrier = &fs->owed_barrier},
+			      .slow_max = THREADS_SLOW_MAX},
 	    out, msg);
 }
 
@@ -106,7 +104,7 @@ static int fs_init(
 	    .prune = ops_prune,
 	    .record_error = ctl_record_error,
 	    .fail_job = jobs_fail};
-	err = connect_remote(fs, opts, &fs->remote, msg);
+	err = connect_remote(opts, &fs->remote, msg);
 	if (err)
 		return err;
 	fs->settings = describe_settings(opts);
@@ -232,7 +230,7 @@ static bool check_daemon(struct fs *fs, const struct options *opts,
 	bool is_usable = true;
 	int err;
 
-	if (connect_remote(fs, opts, &r, &c.msg))
+	if (connect_remote(opts, &r, &c.msg))
 		return true; /* fs_init() has succeeded with the same options */
 	tally_buf_init(&body, 4096);
 	err = remote_get(r, &c, &ask, &body);

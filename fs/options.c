@@ -89,9 +89,9 @@ static const char options_help[] =
     "  -o subdir=PATH        mount only this directory, such as keys/app\n"
     "  -o keyfile=FILE       file that contains an API key\n"
     "  -o ca=FILE            CA certificate for an https:// source\n"
-    "  -o consistency=local  read from this node, after own writes (default)\n"
+    "  -o consistency=local  let the cache trail other hosts briefly (default)\n"
     "  -o consistency=linearizable\n"
-    "                        read the newest state of the cluster\n"
+    "                        always read the newest state; implies cache=none\n"
     "  -o cache=coherent     cache what the change feed covers (default)\n"
     "  -o cache=none         send every lookup to the daemon\n"
     "  -o ro                 mount read-only\n"
@@ -316,18 +316,20 @@ static int options_subdir(struct options *o)
 
 static int options_choices(struct options *o)
 {
-	if (o->consistency && strcmp(o->consistency, "linearizable") == 0)
-		o->linearizable = true;
-	else if (o->consistency && strcmp(o->consistency, "local") != 0)
+	const bool is_linearizable =
+	    o->consistency && strcmp(o->consistency, "linearizable") == 0;
+
+	if (o->consistency && !is_linearizable &&
+	    strcmp(o->consistency, "local") != 0)
 		return options_bad("consistency is local or linearizable, not ",
 		    o->consistency, "");
-	o->coherent = !o->linearizable;
+	o->coherent = !is_linearizable;
 	if (o->cache && strcmp(o->cache, "none") == 0)
 		o->coherent = false;
 	else if (o->cache && strcmp(o->cache, "coherent") != 0)
 		return options_bad(
 		    "cache is coherent or none, not ", o->cache, "");
-	else if (o->cache && o->linearizable)
+	else if (o->cache && is_linearizable)
 		return options_bad(
 		    "consistency=linearizable and cache=coherent exclude each other",
 		    NULL, "");

@@ -28,7 +28,6 @@ struct options {
 	int shared_mmap;
 	int read_only;
 
-	bool linearizable;
 	bool coherent; /* caching is enabled */
 	unsigned lease_s;
 	unsigned timeout_ms;

@@ -422,24 +422,6 @@ bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name)
 		   fs->cache[dir->space], tally_bytes_str(at.path), &empty, 0);
 }
 
-uint64_t attr_cache_min_revision(
-    struct fs *fs, struct inode *n, const char *name)
-{
-	uint64_t own = n->name_revision, last;
-	struct remote_at at;
-
-	if (!is_watched(fs, n))
-		return 0;
-	if (attr_cache_address(fs, n, name, &at)) {
-		own = remote_seen_revision(fs->remote);
-		last = invalidation_map_latest(fs->cache[n->space]);
-	} else {
-		last = invalidation_map_last(
-		    fs->cache[n->space], tally_bytes_str(at.path));
-	}
-	return MAX(own, last);
-}
-
 bool attr_cache_lend(
     struct fs *fs, struct inode *n, const struct tally_attr *attr)
 {

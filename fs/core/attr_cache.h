@@ -55,9 +55,6 @@ void attr_cache_set_empty(struct inode *dir, const struct caller_seen *seen);
  * reported nothing about name since. This saves a request for each new file.
  * Otherwise a missing name is never cached. */
 bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name);
-/* Return the revision that a read of n, or of name in it, must reflect. */
-uint64_t attr_cache_min_revision(
-    struct fs *fs, struct inode *n, const char *name);
 /* Invalidate what a change of path at revision affects. is_name says that the
  * name was added or removed. The namespace must have a cache. */
 void attr_cache_record_path(struct fs *fs, enum inode_space space,

@@ -154,28 +154,25 @@ struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid)
 
 int barrier_sync(struct fs *fs, struct caller *c)
 {
-	/* Any linearizable read will do. Every API key may make this one. */
-	const struct remote_at root = {.consistency = REMOTE_NEWEST};
+	/* Any read will do. Every API key may make this one. */
+	const struct remote_at root = {0};
 	struct tally_attr unused;
 	int err;
 
 	channel_pass_turn();
 	err = remote_stat(fs->remote, c, &root, &unused);
-	/* To fsync(2), EROFS means that there was nothing to do. */
 	if (err)
-		return err == TALLY_ENOQUORUM ? TALLY_EAGAIN : err;
+		return err;
 	barrier_pass(fs, SPACE_KEYS, remote_seen_revision(fs->remote));
 	remote_changed(fs->remote); /* for the generated files */
 	return 0;
 }
 
-/* A node that responds without a quorum does not count, because its local reads
- * are of use to other programs. */
-static bool serves_no_local_reads(void *arg)
+static bool should_owe(void *arg)
 {
 	struct fs *fs = arg;
 
-	return fs->owed_barrier || !remote_is_reachable(fs->remote);
+	return fs->owed_barrier || !remote_is_up(fs->remote);
 }
 
 static void end_loan(struct inode *n, void *fs)
@@ -205,14 +202,14 @@ int barrier_sync_or_owe(struct fs *fs, struct caller *c, bool *out_is_owed)
 	struct caller impatient = {.identity = c->identity,
 	    .uid = c->uid,
 	    .gid = c->gid,
-	    .interrupted = serves_no_local_reads,
+	    .interrupted = should_owe,
 	    .arg = fs};
 	const int err = barrier_sync(fs, &impatient);
 
 	if (err == TALLY_EINTR)
 		*out_is_owed = !remote_is_stopping(fs->remote);
 	else
-		*out_is_owed = err == TALLY_EAGAIN && serves_no_local_reads(fs);
+		*out_is_owed = err == TALLY_EAGAIN && should_owe(fs);
 	if (*out_is_owed) {
 		owe(fs);
 		return 0;

@@ -11,10 +11,10 @@
  *   The kernel must request its attributes again, and drops its pages if they
  *   differ (kernel_attr.h).
  *
- * A mount that reaches no node *owes* the barrier of `tally lock` instead. It
- * drops its caches, and all its reads are linearizable until it has passed one.
- * Whatever it serves meanwhile is therefore newer than the lock, even if its
- * node returns with an old state.
+ * A mount that reaches no quorum *owes* the barrier of `tally lock` instead. It
+ * drops its caches, which only linearizable reads can fill again. Whatever it
+ * serves until it has passed a barrier is therefore newer than the lock, even
+ * if its node returns with an old state.
  *
  * A close that stores a truncation is a barrier too. The kernel reports the
  * last close only with RELEASE, for which close(2) does not wait. It does queue
@@ -63,8 +63,8 @@ void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision);
 /* The same for every change that the cluster has acknowledged to any client.
  * Returns TALLY_EAGAIN without a quorum, or another error of remote.h. */
 int barrier_sync(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
-/* The same, but if no node responds, or a barrier is owed already, owe this one
- * and return 0 without waiting out the outage. */
+/* The same, but if there is no quorum, or a barrier is owed already, owe this
+ * one and return 0 without waiting out the outage. */
 int barrier_sync_or_owe(
     struct fs *fs, struct caller *c, bool *out_is_owed) TALLY_MUST_CHECK;
 

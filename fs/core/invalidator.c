@@ -255,23 +255,6 @@ static void apply_change(struct invalidator *f, const struct tally_event *e)
 	}
 }
 
-/* A follower delays the response to a write until it has executed the write,
- * but only while it has a full feed. So make it execute those that it has
- * acknowledged while the mount was dormant. */
-static void catch_up_node(struct fs *fs, enum inode_space space)
-{
-	struct remote_at at = {.space = inode_space_name(space),
-	    .consistency = REMOTE_PREFER_NEWEST};
-	struct caller mount = {0};
-	struct tally_attr unused;
-
-	(void)snprintf(
-	    at.path, sizeof(at.path), "%s", inode_root_path(fs->inodes));
-	if (remote_stat(fs->remote, &mount, &at, &unused))
-		tally_log(TALLY_LOG_DEBUG, "cannot read the root after a pause",
-		    F_STR("reason", mount.msg.text), F_END);
-}
-
 static void apply_progress(struct invalidator *f, const struct tally_event *e)
 {
 	if (!f->has_begun)
@@ -296,8 +279,6 @@ static void apply_progress(struct invalidator *f, const struct tally_event *e)
 	}
 	if (f->dormant_ms || f->position < f->backlog)
 		return;
-	if (f->is_dormant)
-		catch_up_node(f->fs, f->space);
 	invalidation_map_begin(f->map, f->position);
 	f->is_dormant = false;
 	tally_log(TALLY_LOG_INFO, "change feed connected; caching enabled",

@@ -9,9 +9,9 @@
  * include/linux/namei.h).
  *
  * That second attempt need not be recognized. The refusal makes the name
- * "contended", and every lookup of such a name is "confirmed": it is
- * linearizable, and caches the content. A call that follows it takes effect as
- * of then, however often the file is replaced.
+ * "contended", and every lookup of such a name is "confirmed": it
+ * bypasses the cache, and caches the content. A call that follows it takes
+ * effect as of then, however often the file is replaced.
  *
  * A working directory, a bind mount or /proc/PID/fd leads to the same inode
  * again. A refusal therefore extends only to the requests in progress, and

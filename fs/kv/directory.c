@@ -136,7 +136,7 @@ static int fetch_name(struct fs *fs, struct caller *c,
 /* Ask the daemon for a name. *out is NULL if the response was outdated. With
  * "confirms", the lookup is a confirmed one (fuse/ops_path.c). */
 static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
-    const char *name, bool is_repeated, bool confirms, struct inode **out)
+    const char *name, bool confirms, struct inode **out)
 {
 	struct inode_where where = {.parent = dir, .name = name};
 	struct shared_buf *content = NULL;
@@ -144,8 +144,6 @@ static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
 	struct remote_at at;
 	int err = entry_address(fs, dir, name, &at);
 
-	if (is_repeated || confirms)
-		at.consistency = REMOTE_PREFER_NEWEST;
 	if (!err)
 		err = confirms ? fetch_name(fs, c, &at, &attr, &content)
 			       : remote_stat(fs->remote, c, &at, &attr);
@@ -196,9 +194,8 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	    attr_cache_is_absent(fs, dir, name))
 		return TALLY_ENOTFOUND;
 	while (!err && !*out && !(*out = find_cached(fs, dir, name, confirms)))
-		err = attempts < LOOKUP_ATTEMPTS
-			  ? request_name(
-				fs, c, dir, name, attempts++ > 0, confirms, out)
+		err = attempts++ < LOOKUP_ATTEMPTS
+			  ? request_name(fs, c, dir, name, confirms, out)
 			  : TALLY_EAGAIN;
 	/* The kernel does not repeat a call because a name that it knows gives
 	 * ESTALE. It looks the name up once more,
@@ -547,7 +544,6 @@ static uint64_t find_blob_to_remove(struct fs *fs, const struct caller *c,
 	if (inode_has_twin(fs->inodes, dir)) {
 		if (entry_address(fs, dir, name, &at))
 			return 0;
-		at.consistency = REMOTE_PREFER_NEWEST;
 		if (remote_stat(fs->remote, &probe, &at, &attr))
 			return 0;
 	} else if (n) {

@@ -25,9 +25,6 @@ int entry_address(
 
 	if (n->is_removed)
 		return TALLY_ESTALE;
-	out->min_revision = attr_cache_min_revision(fs, n, name);
-	if (entry_is_close_to_open(n))
-		out->consistency = REMOTE_PREFER_NEWEST;
 	return n->is_pending ? TALLY_ENOTFOUND : err;
 }
 
@@ -128,7 +125,6 @@ void entry_verify_path(struct fs *fs, const struct caller *c, struct inode *dir)
 		quick = *c;
 		quick.no_wait = true;
 		at.ino = inode_is_addressable(n->ino) ? n->ino : 0;
-		at.min_revision = invalidation_map_latest(map);
 		err = remote_stat(fs->remote, &quick, &at, &attr);
 		if (!entry_check(fs, &quick, n, &at, err))
 			inode_verify_name(fs->inodes, n, quick.seen.revision);
@@ -316,7 +312,7 @@ static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
 		err =
 		    inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
 	at.ino = n->ino;
-	at.consistency = REMOTE_NEWEST;
+	at.is_for_write = true;
 	if (!err)
 		err = remote_stat(fs->remote, c, &at, &attr);
 	if (!err)
@@ -622,20 +618,19 @@ static bool is_known_current(
 }
 
 int entry_read(struct fs *fs, struct caller *c, struct inode *n,
-    struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
+    struct shared_buf *known, bool is_for_write, struct shared_buf **out)
 {
 	struct remote_at at;
 	int err;
 
-	if (known && !needs_quorum && is_known_current(fs, n, known)) {
+	if (known && !is_for_write && is_known_current(fs, n, known)) {
 		*out = shared_buf_ref(known);
 		return 0;
 	}
 	err = entry_address(fs, n, NULL, &at);
 	if (err)
 		return err;
-	if (needs_quorum)
-		at.consistency = REMOTE_NEWEST;
+	at.is_for_write = is_for_write;
 	return read_at(fs, c, n, &at, known, out);
 }
 
@@ -674,7 +669,6 @@ int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
 	}
 	at.ino = n->ino;
 	at.head = head;
-	at.consistency = REMOTE_PREFER_NEWEST;
 	err = read_at(fs, c, n, &at, known, out);
 	if (err == TALLY_ESTALE && n->kind == TALLY_KIND_SYMLINK)
 		verify_ancestors(fs, c, n);
@@ -684,13 +678,11 @@ int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
 int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
     struct shared_buf **out)
 {
-	struct remote_at newest = *at;
 	struct tally_attr attr;
 	struct tally_buf body;
 	int err;
 
-	newest.consistency = REMOTE_PREFER_NEWEST;
-	err = remote_read(fs->remote, c, &newest, 0, &attr, &body);
+	err = remote_read(fs->remote, c, at, 0, &attr, &body);
 	if (!err && !(*out = shared_buf_new(&body)))
 		err = fail_no_memory(c);
 	if (!err)

@@ -75,9 +75,10 @@ struct shared_buf *entry_fallback(struct fs *fs, struct inode *n);
 int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
     struct shared_buf **out) TALLY_MUST_CHECK;
 /* Get a reference to the stored content of n. "known" is an earlier version or
- * NULL, and is returned if it is still current. */
+ * NULL, and is returned if it is still current. For a write, only the cluster
+ * can confirm that. */
 int entry_read(struct fs *fs, struct caller *c, struct inode *n,
-    struct shared_buf *known, bool needs_quorum,
+    struct shared_buf *known, bool is_for_write,
     struct shared_buf **out) TALLY_MUST_CHECK;
 
 /* Return true if c must not rely on the cached names that have led to n. */

@@ -492,7 +492,7 @@ static int adopt(
 	struct stat st;
 	int err;
 
-	at->consistency = REMOTE_NEWEST;
+	at->is_for_write = true;
 	err = remote_stat(fs->remote, c, at, &theirs);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
@@ -579,7 +579,7 @@ static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
 	err = remote_setattr(fs->remote, c, at, &s, out);
 	if (err != TALLY_EPRECOND)
 		return err;
-	at->consistency = REMOTE_NEWEST;
+	at->is_for_write = true;
 	err = remote_stat(fs->remote, c, at, out);
 	if (err)
 		return err;

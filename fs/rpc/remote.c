@@ -36,8 +36,6 @@ enum {
 	POLL_SPACE_MS = 1000, /* maximum age of struct remote_space */
 	/* For newer figures. `tally lock` gives statfs(2) only a second. */
 	SPACE_WAIT_MS = 700,
-	FRESH_DEADLINE_MS = 1500,
-	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
 	DEFAULT_GRACE_S = 1200,
 	MALFORMED_PAUSE_MS = 60000, /* between warnings */
 	WAIT_TICK_MS = 200,         /* between a patient caller's checks */
@@ -67,7 +65,6 @@ struct remote {
 	bool is_root;
 	uint64_t (*find_next_session)(void *arg, const struct caller *c);
 	void *next_session_arg;
-	const _Atomic uint64_t *owed_barrier; /* may be NULL */
 	_Atomic(const char *) node; /* the source that was used last */
 	_Atomic uint64_t key_owner; /* uid << 32 | gid; 0 = none */
 	_Atomic uint64_t sequence;
@@ -82,7 +79,6 @@ struct remote {
 	_Atomic tally_msec outage_ms[OUTAGES]; /* its start; 0 = none */
 	_Atomic bool is_lagging;               /* see remote_is_prompt */
 	struct outage_log outage_log;
-	_Atomic tally_msec local_until_ms;
 	_Atomic tally_msec next_warning_ms; /* of a malformed request */
 	pthread_t thread;
 	bool is_started;
@@ -109,8 +105,7 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	    .deadline_ms = REMOTE_AWAY_MS,
 	    /* During an outage, a proxy may present its default site. */
 	    .outlasts_distrust = opts->timeout_ms > REMOTE_AWAY_MS,
-	    .is_mount = true,
-	    .linearizable = opts->linearizable};
+	    .is_mount = true};
 	uint64_t id = supervisor_id();
 	struct remote *r;
 	struct tally *t;
@@ -128,7 +123,6 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	r->node = tally_source(t);
 	r->source = tally_strdup(opts->source);
 	r->slow_max = opts->slow_max;
-	r->owed_barrier = opts->owed_barrier;
 	r->timeout_ms = opts->timeout_ms ? opts->timeout_ms : REMOTE_AWAY_MS;
 	r->away_ms = MIN(r->timeout_ms, (unsigned)REMOTE_AWAY_MS);
 	r->has_key = opts->key_file;
@@ -272,6 +266,7 @@ struct attempt {
 	struct remote *r;
 	struct caller *c;
 	bool is_read;
+	bool needs_quorum;
 	bool has_polled;
 	bool is_slow;
 	bool is_open_ended;
@@ -290,9 +285,9 @@ static unsigned choose_deadline(struct attempt *a, unsigned wanted_ms)
 		wanted_ms = REMOTE_QUICK_MS;
 	wanted_ms = limit_deadline(r, wanted_ms ? wanted_ms : r->away_ms,
 	    r->outage_ms[a->is_read ? OUTAGE_READ : OUTAGE_WRITE]);
-	/* A daemon that rebuilds a past state misses the short deadline of
-	 * remote_run_fresh, and seems silent until the monitor reaches it. A
-	 * long read therefore ends only if the outage persists. */
+	/* A daemon that rebuilds a past state can miss the short deadlines of
+	 * other requests, and seems silent until the monitor reaches it. A long
+	 * read therefore ends only if the outage persists. */
 	a->began_in_silence = silence_ms && a->is_open_ended && a->is_read;
 	return a->began_in_silence ? wanted_ms
 				   : limit_deadline(r, wanted_ms, silence_ms);
@@ -401,8 +396,11 @@ static void record_outcome(
 		record_key_owner(a->r, response->key_owner);
 	if (response->status && err != TALLY_EINTR) {
 		set_outage(a->r, OUTAGE_ALL, 0, NULL);
-		set_outage(a->r, a->is_read ? OUTAGE_READ : OUTAGE_WRITE,
-		    is_refused ? a->began_ms : 0, NULL);
+		/* A node that is cut off still serves its status. */
+		if (is_refused || a->needs_quorum)
+			set_outage(a->r,
+			    a->is_read ? OUTAGE_READ : OUTAGE_WRITE,
+			    is_refused ? a->began_ms : 0, NULL);
 		if (is_refused)
 			request_poll(a->r);
 	} else if (!a->c->no_wait &&
@@ -434,12 +432,24 @@ static int exchange(struct remote *r, const struct tally_request *call,
 	return err;
 }
 
+/* Whether a request reads the store, rather than the state of one node. */
+static bool reads_store(const struct tally_request *call)
+{
+	struct op_capture unused;
+	const struct op *op =
+	    op_route(tally_bytes(call->target, strcspn(call->target, "?")),
+		OP_GET, &unused);
+
+	return op && op->barrier;
+}
+
 static int run_once(struct remote *r, struct caller *c,
     struct tally_request *call, struct tally_response *a)
 {
 	struct attempt attempt = {.r = r,
 	    .c = c,
 	    .is_read = call->is_read,
+	    .needs_quorum = !call->is_read || reads_store(call),
 	    .is_open_ended = call->deadline_ms == REMOTE_LONG_MS,
 	    .began_ms = tally_clock_mono_ms()};
 	struct tally_request rq = *call;
@@ -453,7 +463,7 @@ static int run_once(struct remote *r, struct caller *c,
 	if (!rq.is_read) {
 		rq.fence = remote_format_fence(c, fence);
 		rq.job_fence = c->fence.job;
-	} else if (r->owed_barrier && *r->owed_barrier) {
+	} else if (attempt.needs_quorum) {
 		rq.linearizable = true;
 	}
 	rq.caller = user = remote_format_caller(c, rq.is_read);
@@ -579,10 +589,8 @@ bool remote_await_retry(const struct caller *c, int err)
 
 int remote_check_repeatable(struct remote *r, struct caller *c, int64_t sent_ms)
 {
-	struct tally_request call = {.method = "GET",
-	    .target = remote_route("limits"),
-	    .is_read = true,
-	    .linearizable = true};
+	struct tally_request call = {
+	    .method = "GET", .target = remote_route("limits"), .is_read = true};
 	struct tally_response a;
 	uint64_t window_s;
 	tally_msec age_ms;
@@ -712,31 +720,6 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
 	c->seen = again.seen;
 	c->msg = again.msg;
 	return err;
-}
-
-int remote_run_fresh(struct remote *r, struct caller *c,
-    struct tally_request *call, struct tally_response *a)
-{
-	struct tally_request fresh = *call;
-	int err;
-
-	if (tally_clock_mono_ms() >= r->local_until_ms) {
-		fresh.linearizable = fresh.once = true;
-		fresh.deadline_ms = FRESH_DEADLINE_MS;
-		err = remote_run(r, c, &fresh, a);
-		/* The node is healthy, so the result must still be current. */
-		if (err == TALLY_ERATE) {
-			fresh = *call;
-			fresh.linearizable = true;
-			c->msg.text[0] = '\0';
-			return remote_run(r, c, &fresh, a);
-		}
-		if (err != TALLY_EAGAIN && err != TALLY_EUNKNOWN)
-			return err;
-		r->local_until_ms = tally_clock_mono_ms() + FRESH_PAUSE_MS;
-		c->msg.text[0] = '\0';
-	}
-	return remote_run(r, c, call, a);
 }
 
 static int run_to_buf(struct remote *r, struct caller *c,

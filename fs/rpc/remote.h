@@ -2,6 +2,9 @@
  *
  * The mount's connection to the daemon, on top of libtally.
  *
+ * Every read of the store is linearizable, so a node that is cut off cannot
+ * serve old data. Only the status of a node is read without a quorum.
+ *
  * Every request has a deadline and ends early if its caller is interrupted.
  * A signal ends only a request with REMOTE_LONG_MS, and only after the default
  * deadline. Both give TALLY_EINTR, although a write may still be applied.
@@ -49,11 +52,8 @@ struct remote_opts {
 	const char *tenant;
 	const char *key_file;
 	const char *ca_file;
-	bool linearizable;
 	unsigned timeout_ms; /* -o timeout; 0 = REMOTE_AWAY_MS */
 	unsigned slow_max;   /* with this many slow requests, others fail */
-	/* While this is not 0, all reads are linearizable. May be NULL. */
-	const _Atomic uint64_t *owed_barrier;
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,
@@ -82,7 +82,7 @@ struct remote_ask {
 	const char *target;
 	unsigned deadline_ms; /* 0 = the default */
 	bool any_status;      /* accept a 503, as from /readyz */
-	bool linearizable;    /* whatever the mount's options */
+	bool linearizable;    /* also a status, if there is a quorum */
 	const char *range;    /* "bytes=0-9", or NULL */
 };
 

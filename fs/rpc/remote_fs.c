@@ -26,7 +26,7 @@ struct remote_call {
 	struct tally_request request;
 	struct tally_response response;
 	struct remote_target target;
-	enum remote_consistency consistency;
+	bool is_for_write; /* see struct remote_at */
 };
 
 static void call_time(struct remote_call *k, const char *name, int64_t ns)
@@ -67,8 +67,7 @@ static void call_init(
 		    &k->target, is_fs ? "path" : "key", at->path);
 	remote_target_option(&k->target, "ino", at->ino);
 	remote_target_option(&k->target, "parent", at->parent);
-	k->consistency = at->consistency;
-	k->request.min_revision = at->min_revision;
+	k->is_for_write = at->is_for_write;
 	if (at->point) { /* the daemon may have to rebuild it */
 		remote_target_text(&k->target, "point", at->point);
 		if (at->rebuild)
@@ -101,12 +100,8 @@ static int call_run(struct remote *r, struct caller *c, struct remote_call *k)
 	remote_target_apply(&k->target, &k->request);
 	if (k->target.text.len > TARGET_MAX)
 		return TALLY_ENAMETOOLONG;
-	if (k->consistency == REMOTE_PREFER_NEWEST && k->request.is_read)
-		return remote_run_fresh(r, c, &k->request, &k->response);
-	k->request.linearizable = k->consistency == REMOTE_NEWEST;
 	err = remote_run(r, c, &k->request, &k->response);
-	return err == TALLY_EAGAIN && k->request.linearizable ? TALLY_ENOQUORUM
-							      : err;
+	return err == TALLY_EAGAIN && k->is_for_write ? TALLY_ENOQUORUM : err;
 }
 
 static int call_fini(struct remote_call *k, int err)

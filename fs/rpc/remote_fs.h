@@ -20,12 +20,6 @@
 #define REMOTE_CACHE "cache"
 #define REMOTE_EVENTS "events"
 
-enum remote_consistency {
-	REMOTE_DEFAULT, /* as the mount option says */
-	REMOTE_NEWEST,  /* linearizable; fails like a write without a quorum */
-	REMOTE_PREFER_NEWEST, /* linearizable if there is a quorum */
-};
-
 /* What a response says about a past state; see struct tally_response. */
 struct remote_past {
 	char point[sizeof(((struct tally_response *)0)->point)];
@@ -46,8 +40,7 @@ struct remote_at {
 	/* NULL, or a buffer without memory. remote_read gives it the first
 	 * bytes of a blob of one chunk, if the node sends them. */
 	struct tally_buf *head;
-	enum remote_consistency consistency;
-	uint64_t min_revision; /* 0 = everything this client has seen */
+	bool is_for_write; /* without a quorum, fail as a write does */
 };
 
 int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,

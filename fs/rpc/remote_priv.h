@@ -29,9 +29,6 @@ const char *remote_format_reader(
  * caller, the fence and an idempotency key as needed. */
 int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
     struct tally_response *a) TALLY_MUST_CHECK;
-/* Send a read as linearizable, and again as local if there is no quorum. */
-int remote_run_fresh(struct remote *r, struct caller *c,
-    struct tally_request *call, struct tally_response *a) TALLY_MUST_CHECK;
 
 enum remote_role { REMOTE_READER, REMOTE_WRITER, REMOTE_ROLES };
 

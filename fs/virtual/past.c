@@ -29,7 +29,6 @@ static void address_set_point(
 	    is_backup ? POINT_BACKUP_PREFIX : "", is_backup ? dir->name : name);
 	a->at.point = a->point;
 	a->at.rebuild = is_backup;
-	a->at.consistency = REMOTE_PREFER_NEWEST;
 }
 
 static int address_append(struct address *a, const char *name)

@@ -118,22 +118,10 @@ static int client_put_header(
 	return 0;
 }
 
-/* Return the min_revision of a local read: the highest revision seen
- * (read-your-writes), or the caller's own bound raised to keep reads
- * monotonic. */
-static uint64_t client_min_revision(const struct client_run *r)
-{
-	uint64_t read = atomic_load(&r->t->read);
-
-	if (!r->call->min_revision)
-		return tally_seen_revision(r->t);
-	return read > r->call->min_revision ? read : r->call->min_revision;
-}
-
 static int client_put_line(struct client_run *r)
 {
 	const struct tally_request *call = r->call;
-	uint64_t min_revision = client_min_revision(r);
+	uint64_t min_revision = tally_seen_revision(r->t);
 	struct tally_buf *b = &r->head;
 
 	if (!call->method || !*call->method || call->target[0] != '/' ||
@@ -437,7 +425,7 @@ static void on_head(const struct tally_parse *ps, void *arg)
 
 	r->foreign.text[0] = 0;
 	tally_health_responded(r->t, tally_clock_mono_ns() - r->attempt_ns);
-	tally_cluster_observe(r->t, r->source, ps, r->call->is_read, &r->epoch);
+	tally_cluster_observe(r->t, r->source, ps, &r->epoch);
 }
 
 /* Progress restarts the deadline of an attempt. The next attempts inherit that,

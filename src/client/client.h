@@ -132,9 +132,6 @@ struct tally_request {
 	bool names_user;  /* send X-Tally-User, even with a read */
 	bool is_read;     /* safe to retry; adds consistency and min_revision */
 	bool linearizable;       /* force a linearizable read */
-	uint64_t min_revision;   /* if nonzero, a local read need only reflect
-				    this revision and earlier reads, not all of
-				    the client's writes */
 	const char *idempotency; /* idempotency key, or NULL */
 	const char *if_match;    /* revision in quotes, or NULL */
 	const char *if_none_match;

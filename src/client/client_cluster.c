@@ -125,12 +125,11 @@ static void cluster_roll_back(struct tally *t, const char *cluster)
 	}
 	memcpy(t->cluster, cluster, sizeof(t->cluster));
 	atomic_store(&t->seen, 0);
-	atomic_store(&t->read, 0);
 	atomic_fetch_add(&t->rollbacks, 1);
 }
 
 static void cluster_observe(struct tally *t, struct tally_source *s,
-    const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
+    const struct tally_parse *ps, const struct tally_epoch *epoch)
 {
 	bool is_foreign =
 	    *t->cluster && *ps->cluster && strcmp(t->cluster, ps->cluster) != 0;
@@ -149,17 +148,15 @@ static void cluster_observe(struct tally *t, struct tally_source *s,
 	if (epoch->changes == s->changes) /* otherwise it may be outdated */
 		source_observe(t, s, ps);
 	tally_raise(&t->seen, revision);
-	if (is_read)
-		tally_raise(&t->read, revision);
 }
 
 void tally_cluster_observe(struct tally *t, struct tally_source *s,
-    const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
+    const struct tally_parse *ps, const struct tally_epoch *epoch)
 {
 	tally_shared_lock();
 	if (!*t->key_tenant)
 		memcpy(t->key_tenant, ps->key_tenant, sizeof(t->key_tenant));
 	if (epoch->rollbacks == tally_rollbacks(t))
-		cluster_observe(t, s, ps, is_read, epoch);
+		cluster_observe(t, s, ps, epoch);
 	tally_shared_unlock();
 }

@@ -252,8 +252,7 @@ void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
 /* Record the identity and revision in a response from s, unless a rollback has
  * been detected since the request began. */
 void tally_cluster_observe(struct tally *t, struct tally_source *s,
-    const struct tally_parse *ps, bool is_read,
-    const struct tally_epoch *epoch);
+    const struct tally_parse *ps, const struct tally_epoch *epoch);
 
 /* --- client_credential.c: credentials from the host's mount */
 
@@ -397,7 +396,6 @@ struct tally {
 	int failure; /* see tally_open_failing; otherwise 0 */
 	struct tally_errmsg failure_msg;
 	_Atomic uint64_t seen; /* highest revision seen by any means */
-	_Atomic uint64_t read; /* highest revision returned by a read */
 	_Atomic uint64_t rollbacks;
 	_Atomic bool is_resolved; /* tally_lookup_first has succeeded */
 	/* client_probe.c */

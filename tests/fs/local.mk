@@ -49,6 +49,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_coherence.py \
 	tests/fs/test_ctl_framing.py \
 	tests/fs/test_ctl_fuzz.py \
+	tests/fs/test_cut_off.py \
 	tests/fs/test_directory.py \
 	tests/fs/test_exclusive.py \
 	tests/fs/test_failover.py \

@@ -144,8 +144,6 @@ def test_a_mount_that_returns_during_a_job_catches_up_first(sandbox):
         assert set(outcomes()) == {"EAGAIN"}
     wait_for(lambda: outcome(get, path) != "EAGAIN", "the mount to catch up")
     assert outcomes() == [b"older", 5, b"lder", 5] * 2
-    with leader.paused(), cluster.others(leader)[1].paused():
-        assert os.listdir(f"{mount}/keys"), "it serves reads without a majority again"
 
 
 def test_a_host_with_a_broken_mount_leaves_the_job_to_others(mount):

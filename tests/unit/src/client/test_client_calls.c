@@ -132,41 +132,6 @@ START_TEST(request_has_the_given_headers)
 }
 END_TEST
 
-#define READ_AT(r)                                                             \
-	FAKE_OK "Content-Length: 0\r\nX-Tally-Revision: " r "\r\n\r\n"
-
-static const char *read_from(struct fake *f, unsigned n, uint64_t least)
-{
-	const struct tally_request call = {.method = "GET",
-	    .target = "/y",
-	    .is_read = true,
-	    .min_revision = least};
-
-	ck_assert_int_eq(tally_do(client, &call, &ans), 0);
-	return strchr(fake_request(f, n), '&');
-}
-
-START_TEST(a_read_need_not_wait_for_all_that_was_written)
-{
-	const struct fake_step steps[] = {{FAKE_LISTEN, NULL},
-	    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, READ_AT("20")},
-	    {FAKE_READ, NULL}, {FAKE_SEND, READ_AT("20")}, {FAKE_READ, NULL},
-	    {FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}};
-	struct fake *f;
-
-	fix_open((struct tally_opts){0});
-	tally_observe_revision(client, 50); /* as if from a write */
-	f = fake_start(fix_path, steps);
-	ck_assert_str_eq(read_from(f, 0, 7),
-	    "&min_revision=7 HTTP/1.1\r\nHost: tally\r\n\r\n");
-	/* Reads stay monotonic. */
-	ck_assert_ptr_nonnull(strstr(read_from(f, 1, 7), "revision=20 "));
-	ck_assert_ptr_nonnull(strstr(read_from(f, 2, 30), "revision=30 "));
-	fake_finish(f);
-	fix_close();
-}
-END_TEST
-
 START_TEST(linearizable_reads_name_no_revision)
 {
 	const struct fake_step steps[] = {{FAKE_LISTEN, NULL},
@@ -477,7 +442,6 @@ int main(void)
 {
 	const TTest *tests[] = {big_body_is_sent_whole,
 	    big_body_may_be_refused_early, request_has_the_given_headers,
-	    a_read_need_not_wait_for_all_that_was_written,
 	    linearizable_reads_name_no_revision,
 	    request_that_could_break_out_is_refused, target_is_encoded,
 	    stream_gives_parts_once, typed_calls_take_any_bytes,
