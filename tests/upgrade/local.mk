@@ -1,6 +1,6 @@
 dist_check_SCRIPTS += %D%/test_frozen.py %D%/test_migration.py
 # These run only in `contrib/check upgrade`. The first builds the previous release.
-upgrade_tests = %D%/test_previous.py %D%/test_rolling.py
+upgrade_tests = %D%/test_format_13.py %D%/test_rolling.py
 EXTRA_DIST += $(upgrade_tests) %D%/build-commit %D%/freeze.py %D%/frozen.py \
 	%D%/library_client.py %D%/previous-release
 if HAVE_CHECK
