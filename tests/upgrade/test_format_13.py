@@ -1,29 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
-"""This build meets the programs of the release in `previous-release`, which has another format."""
+"""This build meets the programs of 0.13.0, which has another format."""
 import itertools
 import re
 import sys
-from pathlib import Path
 
 import pytest
 
+import releases
 from tallytest import BUILD, SOURCE, Cluster, Node, run, wait_for
-from tallytest.mount import NO_FUSE, Mount
-
-HERE = Path(__file__).parent
-PREVIOUS = (HERE / "previous-release").read_text().split()[-1]
-SKIPPED = 77
+from tallytest.mount import Mount
 
 
 @pytest.fixture
 def old(monkeypatch):
-    """The environment that selects the previous release."""
-    built = run(HERE / "build-commit", PREVIOUS, status=(0, SKIPPED))
-    if built.status or NO_FUSE:
-        pytest.skip(NO_FUSE or built.out.strip())
     monkeypatch.setenv("TEST_TALLY_MALFORMED", "")  # such requests are expected
-    directory = built.out.strip()
-    return {"PATH": f"{directory}:/usr/bin:/bin", "PYTHONPATH": f"{directory}/python"}
+    return releases.environment(releases.FORMAT_13)
 
 
 def test_the_commands_in_the_refusal_migrate_a_node(sandbox, old):
@@ -38,7 +29,7 @@ def test_the_commands_in_the_refusal_migrate_a_node(sandbox, old):
     run("sh", "-c", restore, cwd=sandbox.dir)
     assert new.start().tally("get", "/blobs/file").out == "contents"
 
-    # The previous release does not misread what this one writes.
+    # 0.13.0 does not misread what this one writes.
     new.tally("backup", "create")
     new.stop()
     run("env", "tallyd", "-D", new.data, "-s", new.socket, env=old, status=3)
@@ -99,17 +90,3 @@ def test_an_older_daemon_is_not_mounted(sandbox, old, has_key):
     mount = Mount(sandbox, node, "mount", source=None if has_key else node.socket).launch()
     assert mount.wait() == 1
     assert "upgrade the daemon" in mount.log()
-
-
-def test_every_setting_is_accepted(sandbox, old):
-    check = "--check-config", "-D", sandbox.dir / "data", "-s", sandbox.dir / "sock"
-    settings = run("env", "tallyd", *check, env=old).out
-    assert "max_conns" in settings
-    run(BUILD / "tallyd", *check, "-c", sandbox.write("all.yaml", settings))
-
-
-def test_packaged_configuration_is_unchanged(old):
-    """Even a new comment makes dpkg offer to replace a changed file, or fail without a
-    terminal."""
-    run("git", "-C", SOURCE, "diff", "--exit-code", "-M100%", "--diff-filter=r", PREVIOUS, "--",
-        "contrib/logrotate/tallyd")

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The backups of 0.13.0 restore, and none of its files is ever changed.
 
-tests/data/migration/README describes the fixtures. test_previous.py runs that release itself."""
+tests/data/migration/README describes the fixtures. test_format_13.py runs that release."""
 import hashlib
 import shutil
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A cluster goes from this build to the artificial next release and back, node by node.
+"""A cluster goes from the previous release to this build and back, node by node. The build
+supports one more log format than it would in a release, so that there is always one to finalize.
 
 The commands, libraries, mounts and mirrors of both releases work and hold locks throughout. None
 of their requests may fail, and each must take effect exactly once. At the end, a backup and a
@@ -14,6 +15,7 @@ from subprocess import PIPE
 import pytest
 
 import frozen
+import releases
 from tallytest import BUILD, DEADLINE_S, SOURCE, Cluster, Node, run, wait_for
 from tallytest.mount import NO_FUSE, Mount
 
@@ -349,8 +351,9 @@ class Upgrade:
 
 @pytest.mark.skipif(bool(NO_FUSE), reason=NO_FUSE)
 def test_forward_back_and_forward_again_under_load(sandbox):
-    old = Release("old", BUILD, SOURCE / "src/python")
-    new = next_release(sandbox, old)
+    previous = releases.build(releases.PREVIOUS)
+    old = Release("old", previous, previous / "python")
+    new = next_release(sandbox, Release("this", BUILD, SOURCE / "src/python"))
     upgrade = Upgrade(sandbox, old, new)
     n1, n2, n3 = upgrade.cluster
     n1.tally("backup", "create", "before-upgrade")
