@@ -601,7 +601,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 {
 	struct writes *s = host_state(r->host, &propose_service);
 	struct write *w;
-	int err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
+	int err = host_check_writable(r->host, &r->msg);
 
 	if (err)
 		return err;

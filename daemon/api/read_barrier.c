@@ -246,11 +246,20 @@ static bool accepts_visible(const struct read *rd)
 		   rd->request->args.common.min_revision;
 }
 
+static bool awaits_standby(const struct read *rd)
+{
+	return rd->consistency != LOCAL &&
+	       cluster_self(rd->request->host->parts.cluster).awaits_standby;
+}
+
 /* Report whether a leader has confirmed rd->index, or none needs to. */
 static bool has_index(const struct read *rd)
 {
-	return !rd->round &&
-	       (!rd->needs_leader || node_ready(rd->request->host->parts.node));
+	if (rd->round)
+		return false;
+	return !rd->needs_leader ||
+	       (node_ready(rd->request->host->parts.node) &&
+		   !awaits_standby(rd));
 }
 
 /* If this returns true, run_handler must follow. */
@@ -341,6 +350,9 @@ static void want_commit(const struct read *rd)
 
 static int fail_late(const struct read *rd)
 {
+	if (awaits_standby(rd))
+		return request_fail(
+		    rd->request, TALLY_EAGAIN, "%s", host_awaits_standby);
 	return request_fail(rd->request, TALLY_EAGAIN, "%s",
 	    rd->round || rd->needs_leader
 		? "no leader is confirmed by a majority; "

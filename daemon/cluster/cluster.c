@@ -284,6 +284,7 @@ int cluster_start(const struct cluster_opts *opts, struct cluster **out,
 	list_init(&cl->queued_txns);
 	list_init(&cl->messages);
 	cluster_load(cl);
+	cluster_identity_start(cl);
 	cl->unconfirmed = node_position(opts->node);
 	cl->file = peer_file_start(opts->data_dir);
 	*out = cl;

@@ -174,6 +174,7 @@ struct cluster_self {
 	bool
 	    is_leader_full; /* another node leads, and lacks disks with space */
 	bool has_held_member; /* which has writes that this node lacks */
+	bool awaits_standby;  /* which may have taken over; see identity.c */
 	bool is_spare;        /* the leader sends this member no entries */
 	bool is_removed;      /* the leader does not list this node */
 	bool is_diverged;     /* state hash differs from the majority's */

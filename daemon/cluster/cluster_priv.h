@@ -209,6 +209,7 @@ struct cluster {
 	int64_t clone_ms;    /* last refusal of a clone; 0 = none */
 	int64_t invited_ms;  /* last sign of another cluster; 0 = none */
 	int64_t stranger_ms; /* last claim of a member with another secret */
+	atomic_bool awaits_standby; /* any thread may read it */
 
 	/* peer_file.c */
 	struct peer_file *file;
@@ -280,6 +281,7 @@ bool cluster_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms);
 bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
     const struct msg_status *m, const char *address);
 /* Announce this cluster to any node at the address of unreachable member e. */
+void cluster_identity_start(struct cluster *cl);
 void cluster_invite(struct cluster *cl, const struct peer_entry *e);
 /* Decode an invitation, completing the sender's address. */
 int cluster_invite_decode(

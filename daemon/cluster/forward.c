@@ -545,7 +545,7 @@ void cluster_on_forward(struct cluster *cl, struct transport_req *r)
 	/* Followers forward as soon as they know a new leader. Until its
 	 * barrier is visible, their operations wait in its queue like
 	 * its own. */
-	if (node_view(cl->opts.node).is_leader &&
+	if (node_view(cl->opts.node).is_leader && !cl->awaits_standby &&
 	    !cluster_is_diverged(&cl->state) &&
 	    cl->state.origin != CLUSTER_FORMING &&
 	    cl->state.origin != CLUSTER_SUPERSEDED)

@@ -17,6 +17,10 @@
  * had enough voters can be superseded, so an invitation cannot stop one that is
  * established; that only raises an alarm. But a sole voter exits when its
  * standby replies that it has taken over, as both would accept writes.
+ *
+ * A sole voter that starts cannot know whether that has happened. It therefore
+ * accepts no write, and confirms no read, until each standby has responded as a
+ * member. A standby that is dead must not stop it, so that wait is limited.
  */
 #include <config.h>
 
@@ -25,6 +29,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "daemon/cluster/cluster_priv.h"
 #include "daemon/cluster/peer_file.h"
@@ -35,6 +40,7 @@ enum {
 	    60000, /* an alarm outlasts its last cause this long */
 	IDENTITY_SETTLE_MS =
 	    2000, /* for writes accepted before the invitation */
+	IDENTITY_STANDBY_MS = 30000,
 };
 
 /* --- clones */
@@ -75,6 +81,48 @@ bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
 	    e->id, e->address);
 	cluster_reply_text(r, TALLY_EMEMBER, msg.text);
 	return false;
+}
+
+/* --- takeovers */
+
+/* Return true if this node is the only voter, and one of its standbys has not
+ * responded since the start. */
+static bool identity_misses_standby(struct cluster *cl)
+{
+	const struct node_view v = node_view(cl->opts.node);
+	struct node_member members[MSG_MEMBERS_MAX];
+	const size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
+
+	if (!v.is_voter || v.voters != 1)
+		return false;
+	for (size_t i = 0; i < n; i++) {
+		const struct peer_entry *e =
+		    cluster_find_peer(cl, members[i].id);
+
+		if (members[i].role != MSG_ROLE_STANDBY)
+			continue;
+		if (!e || !e->confirmed_ms)
+			return true;
+	}
+	return false;
+}
+
+void cluster_identity_start(struct cluster *cl)
+{
+	cl->awaits_standby = identity_misses_standby(cl);
+}
+
+static void identity_standby_tick(struct cluster *cl, int64_t now_ms)
+{
+	if (identity_misses_standby(cl)) {
+		if (now_ms - cl->start_ms < IDENTITY_STANDBY_MS)
+			return;
+		tally_log(TALLY_LOG_WARN,
+		    "a standby has not responded; accepting writes, which are lost if it has taken over",
+		    F_END);
+	}
+	cl->awaits_standby = false;
+	cluster_on_state(cl);
 }
 
 /* --- invitations */
@@ -234,6 +282,8 @@ void cluster_identity_tick(struct cluster *cl, int64_t now_ms)
 
 	if (cl->state.origin == CLUSTER_SUPERSEDED)
 		identity_superseded_tick(cl, &v, now_ms);
+	if (cl->awaits_standby)
+		identity_standby_tick(cl, now_ms);
 	if (now_ms - cl->clone_ms >= IDENTITY_ALARM_MS)
 		alarm_clear(ALARM_CLONE);
 	if (now_ms - cl->invited_ms >= IDENTITY_ALARM_MS)

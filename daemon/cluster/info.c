@@ -57,6 +57,7 @@ struct cluster_self cluster_self(struct cluster *cl)
 	    .is_lagging = cl->state.freshness == CLUSTER_LAGGING,
 	    .is_leader_full = !is_leader && has_leader && cl->leader.is_full,
 	    .has_held_member = cl->held_ms != 0,
+	    .awaits_standby = cl->awaits_standby,
 	    .is_spare = cl->leader.id && cl->leader.has_you &&
 			cl->leader.your_role == MSG_ROLE_SPARE,
 	    .is_removed = cl->state.listing == CLUSTER_REMOVED,

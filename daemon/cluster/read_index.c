@@ -379,7 +379,8 @@ void cluster_on_read_index(struct cluster *cl, struct transport_req *req)
 	struct msg_read m;
 	int err = msg_read_decode(req->body, &m);
 
-	if (!err && !node_leads(cl->opts.node, &now.term))
+	if (!err &&
+	    (cl->awaits_standby || !node_leads(cl->opts.node, &now.term)))
 		err = TALLY_EAGAIN;
 	if (err) {
 		cluster_reply_text(req, err, "");

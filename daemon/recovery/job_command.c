@@ -85,6 +85,9 @@ int job_execute(struct job *j, const struct cmd *cmd, unsigned flags,
 	int err;
 
 	cmd_result_init(out);
+	err = host_check_writable(job_host(j), msg);
+	if (err)
+		return err;
 	do {
 		err = propose_once(j, cmd, flags, out, msg);
 		is_unknown |= err == TALLY_EUNKNOWN;

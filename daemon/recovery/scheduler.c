@@ -358,6 +358,7 @@ static void tick(struct host *h, void *state)
 		finish_flushing(sched);
 	heads_update(sched);
 	health_update(sched);
+	archiver_judge_lineage(sched);
 	if (sched->archiver.place)
 		archiver_retain(sched);
 	if (sched->phase == SCHEDULER_CANCELLED)
@@ -460,6 +461,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 		}
 		if (path && kind == LOCATION_ARCHIVE) {
 			sched->archiver.place = p;
+			h->lineage = HOST_UNCOMPARED;
 			worker_init(
 			    &sched->archiver.worker, sched, p, "archive");
 		}

@@ -20,6 +20,10 @@
 enum {
 	WRITER_RETRY_MS = 1000,
 	BRANCH_WAIT_MS = 15000,
+	/* How long a node that starts refuses writes if its archive does not
+	 * respond, and if that has revisions which the store lacks. */
+	COMPARE_SILENT_MS = 5000,
+	COMPARE_BEHIND_MS = 30000,
 	HOLD_LAG_MS = 2000, /* after which chunks are retained */
 	/* Free space, in multiples of min_free_bytes, below which collection
 	 * does not wait for the archive. Blobs are refused below 4. */
@@ -192,6 +196,40 @@ static bool may_change_branch(const struct repo_scheduler *sched)
 		return false;
 	return a->worker.err ? a->worker.err == TALLY_ESTALE
 			     : a->view.is_behind || !a->view.generation;
+}
+
+bool archiver_finds_rollback(const struct repo_scheduler *sched)
+{
+	const struct writer_view *v = &sched->archiver.view;
+
+	return v->lineage == WRITER_DIVERGED &&
+	       v->branch == sched->heads.cluster.stored.branch;
+}
+
+/* Report whether a node that has just started must still suspect a rollback. */
+static bool is_uncompared(const struct repo_scheduler *sched)
+{
+	const struct archiver *a = &sched->archiver;
+
+	if (sched->host->lineage != HOST_UNCOMPARED)
+		return false;
+	if (!a->led_ms)
+		return true;
+	return may_change_branch(sched) &&
+	       sched->now_ms - a->led_ms <
+		   (a->view.is_behind ? COMPARE_BEHIND_MS : COMPARE_SILENT_MS);
+}
+
+void archiver_judge_lineage(struct repo_scheduler *sched)
+{
+	struct archiver *a = &sched->archiver;
+
+	if (!a->led_ms && sched->is_active && follows_leader(sched))
+		a->led_ms = sched->now_ms;
+	if (heads_show_rollback(sched) || archiver_finds_rollback(sched))
+		sched->host->lineage = HOST_ROLLED_BACK;
+	else if (!is_uncompared(sched))
+		sched->host->lineage = HOST_CURRENT;
 }
 
 int scheduler_wait_for_branch(

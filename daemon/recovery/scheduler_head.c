@@ -29,6 +29,7 @@
 #include "fsm/query.h"
 
 enum { PROPOSE_MS = 3000, PROPOSE_URGENT_MS = 250, RECORD_MS = 2000 };
+enum { BRANCH_MS = 8000 }; /* from finding a rollback to recording it */
 enum { ROWS_MAX = LOCATION_KINDS + 2 }; /* in one proposal */
 
 static_assert((int)HEAD_BACKUP_LEN == BACKUP_ID_LEN, "backup ID");
@@ -446,7 +447,7 @@ const uint8_t *heads_descendant(const struct repo_scheduler *sched)
 	return get_le64(id) == sched->heads.cluster.stored.revision ? NULL : id;
 }
 
-static bool is_rolled_back(const struct repo_scheduler *sched)
+bool heads_show_rollback(const struct repo_scheduler *sched)
 {
 	return sched->heads.cluster.stored.is_rolled_back ||
 	       heads_descendant(sched);
@@ -455,22 +456,32 @@ static bool is_rolled_back(const struct repo_scheduler *sched)
 int heads_accept_rollback(
     struct repo_scheduler *sched, bool *has_accepted, struct tally_errmsg *msg)
 {
-	const tally_msec until_ms = tally_clock_mono_ms() + RECORD_MS;
-	const uint8_t *descendant = heads_descendant(sched);
+	tally_msec until_ms = tally_clock_mono_ms() + BRANCH_MS;
 	struct heads *s = &sched->heads;
+	const uint8_t *descendant;
 
-	if (!is_rolled_back(sched))
+	/* Writes are refused before there is a branch to accept. */
+	while (archiver_finds_rollback(sched)) {
+		if (tally_clock_mono_ms() >= until_ms)
+			return tally_fail(msg, TALLY_EAGAIN,
+			    "the cluster has not yet begun a new timeline; see `tally status`, and try again");
+		(void)tally_cond_wait_ms(
+		    &sched->changed, &sched->lock, RECORD_MS);
+	}
+	if (!heads_show_rollback(sched))
 		return 0;
+	until_ms = tally_clock_mono_ms() + RECORD_MS;
+	descendant = heads_descendant(sched);
 	*has_accepted = true;
 	s->accepted_branch = s->cluster.stored.branch;
 	s->accepted_descendant = descendant ? get_le64(descendant) : 0;
 	heads_hurry(sched);
-	while (is_rolled_back(sched) && tally_clock_mono_ms() < until_ms)
+	while (heads_show_rollback(sched) && tally_clock_mono_ms() < until_ms)
 		(void)tally_cond_wait_ms(
 		    &sched->changed, &sched->lock, RECORD_MS);
 	/* Otherwise this node would undo what is accepted on another. */
 	s->accepted_descendant = 0;
-	if (is_rolled_back(sched))
+	if (heads_show_rollback(sched))
 		return tally_fail(msg, TALLY_EUNKNOWN,
 		    "the cluster has not yet recorded that the rollback is accepted; see `tally status`");
 	tally_log(TALLY_LOG_WARN, "accepted the rollback of the data", F_END);

@@ -367,18 +367,18 @@ static void watch_rollback(const struct repo_scheduler *sched)
 	memcpy(lost.key, row->key_id, sizeof(lost.key));
 	if (descendant)
 		alarm_raise(ALARM_ROLLED_BACK,
-		    "another cluster has continued from this one, so counters may repeat; "
+		    "another cluster has continued from this one, so writes are refused; "
 		    "`tallyd-setup restore --force --cluster %.8s` restores its writes",
 		    repo_cluster_hex(descendant).s);
 	else if (row->is_rolled_back && row->is_ambiguous)
 		alarm_raise(ALARM_ROLLED_BACK,
-		    "the data was rolled back several times, so counters may repeat; "
+		    "the data was rolled back several times, so writes are refused; "
 		    "choose the timeline to restore in `tally backup status`, "
 		    "for `tallyd-setup restore --force --cluster %.8s --timeline ID`",
 		    repo_cluster_hex(lost.cluster).s);
 	else if (row->is_rolled_back)
 		alarm_raise(ALARM_ROLLED_BACK,
-		    "the data is older than the archive, so counters may repeat; "
+		    "the data is older than the archive, so writes are refused; "
 		    "`tallyd-setup restore --force --cluster %.8s --timeline %s` restores the lost writes",
 		    repo_cluster_hex(lost.cluster).s, timeline_name(&lost).s);
 	else

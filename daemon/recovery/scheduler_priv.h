@@ -80,6 +80,7 @@ struct archiver {
 	uint64_t retention_holes; /* for which the writer has been closed */
 	uint64_t released;
 	bool holds_chunks;
+	tally_msec led_ms; /* since when the node has had a leader; 0 = never */
 	/* What the callers of scheduler_flush_archive are waiting for. */
 	unsigned flushes;
 	uint64_t flush_revision;
@@ -178,6 +179,11 @@ void archiver_start_if_due(struct repo_scheduler *sched);
 void archiver_finish_job(struct repo_scheduler *sched);
 /* Retain the journal and the chunks that the writer or a base may need. */
 void archiver_retain(struct repo_scheduler *sched);
+/* Report whether the writer has found a rollback that the heads do not show
+ * yet. That takes some seconds. */
+bool archiver_finds_rollback(const struct repo_scheduler *sched);
+/* Set host.lineage, on which the acceptance of writes depends. */
+void archiver_judge_lineage(struct repo_scheduler *sched);
 /* Make the writer hurry until it has reached the present, or until the caller
  * decrements archiver.flushes. */
 void archiver_request_flush(struct repo_scheduler *sched);
@@ -205,6 +211,8 @@ uint64_t heads_other_key(const struct repo_scheduler *sched);
 /* Return the ID of a cluster that descends from this one and has written to the
  * archive's location, unless the operator has accepted that; or else NULL. */
 const uint8_t *heads_descendant(const struct repo_scheduler *sched);
+/* Report whether there is a rollback that the operator has not accepted. */
+bool heads_show_rollback(const struct repo_scheduler *sched);
 /* If a rollback awaits that, record that it is accepted, and set *has_accepted.
  * Releases the lock while it waits. Fails with TALLY_EUNKNOWN. */
 int heads_accept_rollback(struct repo_scheduler *sched, bool *has_accepted,

@@ -60,11 +60,19 @@ struct host_parts {
 };
 
 /* Read-only outside host.c. */
+/* What the backups and the archive show about this node's data. */
+enum host_lineage {
+	HOST_CURRENT,     /* nothing suggests that it is outdated */
+	HOST_UNCOMPARED,  /* the node has just started */
+	HOST_ROLLED_BACK, /* and the operator has not accepted that */
+};
+
 struct host {
 	struct host_opts opts;
 	struct host_parts parts; /* all NULL until host_connect */
 	struct http_server *http;
-	bool certificate_omits_node; /* set by certificate_load */
+	bool certificate_omits_node;       /* set by certificate_load */
+	_Atomic enum host_lineage lineage; /* set by the scheduler */
 	bool is_stopping;
 	bool is_draining;    /* see host_set_draining */
 	bool has_stuck_jobs; /* see host_drain */
@@ -127,7 +135,7 @@ struct job_pool *host_pool_new(
     struct host *h, const char *name, unsigned threads_max, unsigned queue_max);
 
 /* Reasons why a node does not serve. */
-extern const char host_removed[], host_spare[];
+extern const char host_removed[], host_spare[], host_awaits_standby[];
 /* Return the reason why the node serves no data at all (it is starting, or has
  * been taken out of service), or NULL. The string is static. */
 const char *host_refusal(struct host *h);
@@ -147,6 +155,14 @@ int host_check_readable(
 /* Fail with err and the reason if the node is starting or out of service. */
 int host_check_serving(
     struct host *h, int err, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return the reason why a node that has just started cannot yet rule out that
+ * it is outdated, or NULL. The string is static. Any thread. */
+const char *host_doubt(struct host *h);
+/* Fail with TALLY_ENOQUORUM and the reason if the node does not serve, or must
+ * suspect that it is outdated, and with TALLY_EREADONLY if it knows that. Any
+ * thread, after host_connect. */
+int host_check_writable(
+    struct host *h, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Copy the members to out and return their number, 0 before host_connect. */
 size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX]);

@@ -20,6 +20,10 @@ const char host_removed[] =
 
 const char host_spare[] = "this node is a spare and has no copy of the data";
 
+const char host_awaits_standby[] =
+    "this node has not reached its standby, which may have taken over; "
+    "start the standby, or wait until 30 seconds after this node's start";
+
 const char *host_refusal(struct host *h)
 {
 	const struct cluster_self self = cluster_self(h->parts.cluster);
@@ -87,6 +91,31 @@ int host_check_serving(struct host *h, int err, struct tally_errmsg *msg)
 	const char *reason = host_refusal(h);
 
 	return reason ? tally_fail(msg, err, "%s", reason) : 0;
+}
+
+const char *host_doubt(struct host *h)
+{
+	if (cluster_self(h->parts.cluster).awaits_standby)
+		return host_awaits_standby;
+	if (h->lineage == HOST_UNCOMPARED)
+		return "the node is starting, and has not yet compared its data with the archive";
+	return NULL;
+}
+
+int host_check_writable(struct host *h, struct tally_errmsg *msg)
+{
+	const int err = host_check_serving(h, TALLY_ENOQUORUM, msg);
+	const char *doubt;
+
+	if (err)
+		return err;
+	/* Only an operator can end this, so clients should not wait. */
+	if (h->lineage == HOST_ROLLED_BACK)
+		return tally_fail(msg, TALLY_EREADONLY,
+		    "the cluster's data was rolled back, so it accepts no writes; "
+		    "restore the lost writes as `tally status` says, or give them up with `tally backup accept`");
+	doubt = host_doubt(h);
+	return doubt ? tally_fail(msg, TALLY_ENOQUORUM, "%s", doubt) : 0;
 }
 
 /* --- Members */

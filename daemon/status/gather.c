@@ -171,6 +171,8 @@ static const char *serving_unready(
 		    "the disk is not responding: %s", alarm);
 		return reason;
 	}
+	if (s->has_leader && host_doubt(h))
+		return host_doubt(h);
 	if (s->has_leader)
 		return s->node.is_leader ? NULL
 					 : follower_unready(h, s, reason);

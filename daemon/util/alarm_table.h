@@ -27,7 +27,7 @@ X(SUPERSEDED, "superseded", "back up what was written to that node, then start i
 X(CLOCK_SKEW, "clock_skew", "synchronize the clocks with NTP")
 X(DIVERGED, "diverged", "check the node's log and hardware")
 X(LOST_WRITES, "lost_writes", "put back the current disks of the other nodes and restart all; or, to continue from the stopped node, back up the cluster, stop all nodes and run `tally recover` there; or, to give up its writes, start it with an empty data directory and --join")
-X(ROLLED_BACK, "rolled_back", "stop tallyd on all nodes, and run that command on one; or, to give those writes up, run `tally backup accept`")
+X(ROLLED_BACK, "rolled_back", "stop tallyd on all nodes, and run that command on one; or, to give those writes up, run `tally backup accept`", .blocks = ALARM_RECEIVER)
 X(HASH_MISMATCH, "hash_mismatch", "check the logs of all nodes")
 X(CORRUPT, "corrupt", "a member repairs itself once it reaches a healthy one; if there is none, stop tallyd and run `tally recover -D DIR`, or restore a backup")
 X(STORE_DELETED, "store_deleted", "do not stop tallyd, which holds the only copy; free disk space, or take a backup or copy the data to another disk")

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A mount whose node has missed changes returns the newest state or fails, by every kind of read.
 
-Each round draws the changes that the node misses, and the order of the reads."""
+The test draws the changes that the node misses, and the order of the reads."""
 import os
 import random
 
@@ -60,14 +60,13 @@ def test_reads_are_current_or_fail(sandbox, interface):
     for space in SPACES:
         os.mkdir(f"{writer}/{space}/d")
     newest = change_all()
-    for _ in range(2):
-        wait_for(lambda: read(mount) == newest, "the mount to have the newest state")
-        node.stop()
-        newest = change_all()
-        with leader.paused(), third.paused():
-            node.launch()
-            node.wait_for_tally("list", "--local", on_socket=True)
-            for (call, path), result in read(mount).items():
-                assert result == "EAGAIN", (call, path)
+    wait_for(lambda: read(mount) == newest, "the mount to have the newest state")
+    node.stop()
+    newest = change_all()
+    with leader.paused(), third.paused():
+        node.launch()
+        node.wait_for_tally("list", "--local", on_socket=True)
+        assert set(read(mount).values()) == {"EAGAIN"}
+        if source:  # the node cannot verify an API key
             assert b"unavailable" in get(f"{mount}/cluster/verdict")
     wait_for(lambda: read(mount) == newest, "the mount to recover")

@@ -67,7 +67,8 @@ def test_clients_follow_a_takeover_and_do_not_return(sandbox, pair):
 
     standby.tally("set", "k", "newer", on_socket=True)
     standby.stop()
-    voter.start()
+    voter.launch()
+    voter.wait_for_tally("get", "--local", "k", on_socket=True)
     clients.expect_no_move(voter)
     standby.start()
     assert voter.wait() == 2 and "has taken over" in voter.log()
@@ -76,6 +77,48 @@ def test_clients_follow_a_takeover_and_do_not_return(sandbox, pair):
         assert voter.wait() == 1 and "TAKEN_OVER" in voter.log().splitlines()[-1]
     assert clients.python.get("k") == b"newer"
     wait_for_content(clients.mount.path / "keys/k", b"newer")
+
+
+def assert_awaits_standby(voter):
+    wait_for(lambda: "standby" in voter.tally("health", on_socket=True, status=None).err,
+             "the voter to report that it waits")
+    assert "standby" in voter.api.post("set", {"key": "k", "value": "lost"},
+                                       fails="ENOQUORUM")["error"]
+    assert "standby" in voter.api.get("get?key=k", fails="EAGAIN")["error"]
+    assert voter.api.get("get?key=k&consistency=local")["data"] == "old"
+
+
+def test_a_former_voter_acknowledges_nothing_until_it_learns_of_the_takeover(pair):
+    voter, standby = pair
+    voter.kill()
+    take_over(standby)
+    with standby.paused():
+        voter.launch()
+        assert_awaits_standby(voter)
+    assert voter.wait() == 2 and "has taken over" in voter.log()
+
+
+def test_a_voter_continues_once_its_standby_responds(pair):
+    voter, standby = pair
+    voter.kill()
+    with standby.paused():
+        voter.launch()
+        assert_awaits_standby(voter)
+    voter.tally("set", "k", "new", on_socket=True)
+    assert "has not responded" not in voter.log()
+    standby.kill()
+    voter.tally("set", "k", "alone")
+
+
+def test_a_voter_continues_without_a_dead_standby(pair):
+    voter, standby = pair
+    standby.kill()
+    voter.kill()
+    voter.launch()
+    assert_awaits_standby(voter)
+    voter.tally("--timeout", 30 + DEADLINE_S, "set", "k", "alone", on_socket=True,
+                timeout=30 + DEADLINE_S)
+    voter.wait_for_log("a standby has not responded")
 
 
 @pytest.mark.parametrize("other", ["unrelated half", "descendant third"])
@@ -90,8 +133,12 @@ def test_clients_do_not_follow(sandbox, pair, other):
     else:
         take_over(standby)
     clients.expect_no_move(stranger if is_half else standby)
-    standby.stop()  # which would make the voter exit
-    voter.start()
+    if not is_half:
+        standby.stop()  # which would make the voter exit
+        voter.launch()
+        wait_for(voter.is_ready, "the voter to give up its standby", timeout=30 + DEADLINE_S)
+    else:
+        voter.start()
     assert clients.python.get("k") == b"old"
     voter.tally("set", "resumed", "1")
     wait_for(lambda: "resumed" in clients.log.read_text(), "the watch to resume")

@@ -46,10 +46,15 @@ diverge() {
 
 names_timeline() { tally status | tr -s '\n ' ' ' | grep "rolled_back.* --timeline $1"; }
 
+refuses_writes() {
+	http set --json '{"key": "k", "value": "lost"}' | grep 'rolled back.*tally backup accept'
+}
+
 # accept_rollback TIMELINE
 accept_rollback() {
 	wait_for names_timeline "$1"
-	expect_status 1 tally status --check
+	expect_status 2 tally status --check
+	refuses_writes
 	tally backup accept | grep accepted
 	not has_alarm rolled_back
 	wait_for tally status --check
@@ -58,12 +63,17 @@ accept_rollback() {
 test_a_rollback_is_reported_until_it_is_accepted() {
 	diverge
 	start copy
-	tally set k third
+	refuses_writes # even before the alarm
+	prints first tally get k
 	wait_for has_alarm rolled_back
+	refused 1 'rolled back' tally revert k --yes
 	wait_for is_archived
 	stop_daemon
 	start copy
+	refuses_writes
 	accept_rollback "$old"
+	prints first tally get k
+	tally set k third
 	stop_daemon
 	start copy
 	wait_for is_archived
@@ -106,8 +116,10 @@ test_writes_do_not_hide_a_rollback_to_an_older_key() {
 	wait_for is_archived
 	old=$(timeline live)
 	stop_daemon
-	start_configured copy "backup: {dir: repo, key_file: $work/old}" "$@"
+	start_configured copy # as if the archive were unreachable
 	for value in 4 5 6 7; do tally set k $value; done
+	stop_daemon
+	start_configured copy "backup: {dir: repo, key_file: $work/old}" "$@"
 	accept_rollback "$old"
 }
 
@@ -124,6 +136,7 @@ test_a_return_to_before_a_restore_is_reported() {
 	start node
 	wait_for has_alarm rolled_back
 	tally status | tr -s '\n ' ' ' | grep -e "--cluster $heir"
+	refuses_writes
 	tally backup accept
 	stop_daemon
 	start node
@@ -160,7 +173,7 @@ test_a_rollback_without_a_write_begins_a_timeline() {
 test_a_restored_cluster_inherits_the_timeline_that_it_came_from() {
 	diverge
 	start copy
-	wait_for has_alarm rolled_back
+	tally backup accept | grep accepted
 	revision=$(tally --json set k third | jq .revision)
 	wait_for is_archived
 	live=$(timeline live)
@@ -215,6 +228,7 @@ test_latest_does_not_reach_back_before_a_rollback() {
 test_a_copy_does_not_replace_a_cluster_that_was_idle() {
 	diverge
 	start copy
+	tally backup accept
 	tally set k rehearsal
 	for _ in 1 2 3; do
 		tally backup create

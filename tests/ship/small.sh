@@ -77,8 +77,8 @@ check() {
 return_to_snapshot() {
 	eventually archived db1
 	run db1 'systemctl stop tallyd; rm -r /var/lib/tally /etc/tally; tar -C / -xpf snapshot.tar
-		systemctl start tallyd; tally set number 0'
-	check db1 1 rolled_back
+		systemctl start tallyd'
+	check db1 2 rolled_back
 	options=$(on db1 cat verdict | tr -s '\n ' ' ' | grep -Po "restore --force \K$1" | head -n 1)
 	[ -n "$options" ] || fail "the status names no remedy"
 }
