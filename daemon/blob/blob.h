@@ -181,18 +181,28 @@ struct blob_target {
  * chunks are stored. What cannot be patched, for any reason, is left out. */
 void blob_make_patches(struct blob *b, const struct blob_target *target,
     const struct blob_list *l, struct tally_buf *out);
-/* Verify the local replicas of the chunks of l, and repair bad ones. */
+/* The result of verifying chunks. */
 struct blob_check {
 	uint64_t bytes; /* of the intact chunks; only for a bucket */
 	uint64_t chunks;
 	uint64_t corrupt; /* or missing */
 	uint64_t repaired;
+	/* An intact copy exists elsewhere, but this node cannot store it. */
+	uint64_t unstored;
 	/* Not in corrupt: beyond repair, but only the history retains them. */
 	uint64_t lost_past;
 };
+/* Return the number of corrupt chunks of which no intact copy was found. */
+static inline uint64_t blob_check_lost(const struct blob_check *c)
+{
+	return c->corrupt - c->repaired - c->unstored;
+}
+/* Describe the unstored chunks of c, and return the error for them. */
+int blob_fail_unstored(const struct blob_check *c, struct tally_errmsg *msg);
+/* Verify the local replicas of the chunks of l, and repair bad ones. */
 int blob_verify(struct blob *b, const struct blob_list *l,
     struct blob_check *out) TALLY_MUST_CHECK;
-/* Reduce hashes to the chunks that blob_verify cannot repair. Unless
+/* Reduce hashes to the chunks that blob_verify finds to be lost. Unless
  * is_thorough, only those that are absent or known to be corrupt are read. */
 int blob_filter_lost(struct blob *b, struct tally_buf *hashes, bool is_thorough,
     struct job_progress *progress) TALLY_MUST_CHECK;

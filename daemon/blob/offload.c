@@ -201,10 +201,13 @@ int offload_verify(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
 	out->bytes += err ? 0 : len;
 	if (!err)
 		return 0;
+	metrics_add(METRIC_BLOB_CORRUPT, 1);
 	err = store_again(o, hash, buf);
+	/* An outage does not show that the chunk is lost. */
+	if (err && bucket_is_failing(o->bucket))
+		return TALLY_EAGAIN;
 	out->corrupt++;
 	out->repaired += !err;
-	metrics_add(METRIC_BLOB_CORRUPT, 1);
 	metrics_add(METRIC_BLOB_REPAIRED, !err);
 	return 0;
 }

@@ -7,6 +7,7 @@
 #include "daemon/blob/blob_priv.h"
 
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -32,9 +33,22 @@ static int scrub_chunk(
 	if (chunk_get(b->chunks, hash, buf, &len) == 0)
 		return 0;
 	out->corrupt++;
-	out->repaired += blob_get_whole(b, hash, buf, &len) == 0 &&
-			 chunk_get(b->chunks, hash, buf, &len) == 0;
+	if (blob_get_whole(b, hash, buf, &len))
+		return 0;
+	if (chunk_get(b->chunks, hash, buf, &len) == 0)
+		out->repaired++;
+	else
+		out->unstored++;
 	return 0;
+}
+
+int blob_fail_unstored(const struct blob_check *c, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_EIO,
+	    "this node cannot store %" PRIu64
+	    " chunks, which are intact on other members; "
+	    "its disk for blobs is full or faulty, see `tally status`",
+	    c->unstored);
 }
 
 int blob_verify(
@@ -104,7 +118,7 @@ int blob_filter_lost(struct blob *b, struct tally_buf *hashes, bool is_thorough,
 			  ? TALLY_EINTR
 			  : scrub_chunk(b, hashes->p + i, buf, &c);
 		memmove(hashes->p + len, hashes->p + i, BLOB_HASH_LEN);
-		len += c.corrupt > c.repaired ? BLOB_HASH_LEN : 0;
+		len += blob_check_lost(&c) ? BLOB_HASH_LEN : 0;
 		progress->done++;
 	}
 	hashes->len = len;
@@ -133,8 +147,7 @@ int blob_scrub_all(struct blob *b,
 		const struct blob_check was = done;
 
 		err = scrub_chunk(b, hash, buf, &done);
-		if (done.corrupt > was.corrupt &&
-		    done.repaired == was.repaired &&
+		if (blob_check_lost(&done) > blob_check_lost(&was) &&
 		    !blob_is_among(&current, hash)) {
 			done.corrupt--;
 			done.lost_past++;

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <poll.h>
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -25,6 +26,8 @@
 enum {
 	SCRUB_TICK_MS = 1000,
 	SCRUB_RESCAN_MS = 250,
+	SCRUB_SCANS_MAX = 12,    /* of a log that changes during each */
+	SCRUB_SIGHTINGS = 3,     /* in a row, which confirm a defect */
 	SCRUB_REWRITE_MS = 5000, /* between attempts to rewrite the store */
 	SCRUB_STEP_BYTES = 256 << 10, /* bounds the delay of writes */
 };
@@ -94,28 +97,39 @@ static int scrub_store(struct scrub *s, bool is_requested)
 	return err;
 }
 
-/* Return true and describe the defect if the log looks corrupt. */
-static bool scrub_scan_log(struct scrub *s, struct tally_errmsg *out)
+/* Scan the log once. Fails with TALLY_ECORRUPT if it looks corrupt, and with
+ * TALLY_ENOTFOUND if libraft has renamed or deleted a file meanwhile.
+ *
+ * The log must reach the lowest mark of all scans, which is *marked. With later
+ * marks, the same loss would have another description each time. */
+static int scrub_scan_log(
+    struct scrub *s, uint64_t *marked, struct tally_errmsg *out)
 {
 	const struct tally_path dir = data_dir_path(s->opts.data_dir, "raft");
 	const uint8_t *cluster = store_cluster_id(s->opts.store);
 	struct raftdir *log = tally_new(struct raftdir);
+	struct raftdir_mark mark;
+	const bool has_mark = raftdir_mark_read(s->opts.data_dir, &mark);
 	int err = raftdir_scan(dir.s, NULL, NULL, log, out);
-	const struct node_view v = node_view(s->opts.node);
 
+	if (has_mark)
+		mark.last_index = *marked = MIN(*marked, mark.last_index);
 	if (!err)
-		(void)raftdir_check_mark(s->opts.data_dir, v.id, cluster, log);
-	if (!err && log->state == RAFTDIR_CORRUPT)
-		err = tally_fail(out, TALLY_ECORRUPT,
-		    "raft log %s: %s, byte %" PRIu64 ": %s", dir.s, log->file,
-		    log->offset, log->why);
-	if (!err && log->snapshot.index &&
+		(void)raftdir_compare_mark(has_mark ? &mark : nullptr,
+		    node_view(s->opts.node).id, cluster, log);
+	/* The scan ends with the files that change. Whatever has happened
+	 * there, its findings in the snapshot and the earlier files stand. */
+	if (log->snapshot.index &&
 	    !raftdir_snapshot_matches(&log->snapshot, cluster))
 		err = tally_fail(out, TALLY_ECORRUPT,
 		    "raft log %s: snapshot %" PRIu64 " is corrupt", dir.s,
 		    log->snapshot.index);
+	else if (log->state == RAFTDIR_CORRUPT)
+		err = tally_fail(out, TALLY_ECORRUPT,
+		    "raft log %s: %s, byte %" PRIu64 ": %s", dir.s, log->file,
+		    log->offset, log->why);
 	free(log);
-	return err == TALLY_ECORRUPT;
+	return err;
 }
 
 /* A single node continues, since it needs its log only at the next start. */
@@ -131,18 +145,25 @@ static void scrub_report_log(struct scrub *s, const char *reason)
  * same is reported. */
 static int scrub_log(struct scrub *s)
 {
-	struct tally_errmsg first, again;
+	struct tally_errmsg found, previous = {""};
+	uint64_t marked = UINT64_MAX;
+	int sightings = 0;
 
-	if (!scrub_scan_log(s, &first))
-		return 0;
-	for (int i = 0; i < 2; i++) {
+	for (int i = 0; i < SCRUB_SCANS_MAX; i++) {
+		const int err = scrub_scan_log(s, &marked, &found);
+
+		if (err != TALLY_ECORRUPT && err != TALLY_ENOTFOUND)
+			return err;
+		if (strcmp(found.text, previous.text) != 0)
+			sightings = 0;
+		if (err == TALLY_ECORRUPT && ++sightings == SCRUB_SIGHTINGS) {
+			scrub_report_log(s, found.text);
+			return err;
+		}
+		previous = found;
 		(void)poll(NULL, 0, SCRUB_RESCAN_MS);
-		if (!scrub_scan_log(s, &again) ||
-		    strcmp(first.text, again.text) != 0)
-			return 0;
 	}
-	scrub_report_log(s, first.text);
-	return TALLY_ECORRUPT;
+	return 0;
 }
 
 static int on_chunk(const struct blob_check *done, uint64_t total, void *arg)

@@ -159,6 +159,10 @@ bool raftdir_mark_read(const char *data_dir, struct raftdir_mark *out);
  * ignored. Returns true if a mark confirms that the log is complete. */
 bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
     const uint8_t *cluster_id, struct raftdir *log);
+/* Likewise with a mark that has been read, or NULL. If the log is in use, the
+ * mark must be from before the scan, or else it leads the log. */
+bool raftdir_compare_mark(const struct raftdir_mark *m, uint64_t node_id,
+    const uint8_t *cluster_id, struct raftdir *log);
 
 /* --- raftdir_recover.c */
 

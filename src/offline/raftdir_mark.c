@@ -60,32 +60,30 @@ bool raftdir_mark_read(const char *data_dir, struct raftdir_mark *out)
 	return true;
 }
 
-bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
+bool raftdir_compare_mark(const struct raftdir_mark *m, uint64_t node_id,
     const uint8_t *cluster_id, struct raftdir *log)
 {
 	char why[sizeof(log->why)] = "";
-	struct raftdir_mark m;
 
 	/* A term is stored before any entry of that term. */
 	if (log->term < log->last_term)
 		raftdir_defect(log, RAFTDIR_CORRUPT, "metadata1", 0,
 		    "the stored term is older than the last entry");
-	if (!raftdir_mark_read(data_dir, &m) ||
-	    memcmp(m.cluster_id, cluster_id, RAFTDIR_CLUSTER_LEN) != 0 ||
-	    (m.node_id != node_id && !log->last_index))
+	if (!m || memcmp(m->cluster_id, cluster_id, RAFTDIR_CLUSTER_LEN) != 0 ||
+	    (m->node_id != node_id && !log->last_index))
 		return false;
-	if (m.node_id != node_id)
+	if (m->node_id != node_id)
 		(void)snprintf(why, sizeof(why),
 		    "the log belongs to node %" PRIu64 ", not %" PRIu64,
-		    m.node_id, node_id);
-	else if (log->last_index < m.last_index)
+		    m->node_id, node_id);
+	else if (log->last_index < m->last_index)
 		(void)snprintf(why, sizeof(why),
 		    "entries %" PRIu64 " to %" PRIu64 " were lost",
-		    log->last_index + 1, m.last_index);
-	else if (log->term < m.term ||
-		 (log->term == m.term && m.vote && log->vote != m.vote))
+		    log->last_index + 1, m->last_index);
+	else if (log->term < m->term ||
+		 (log->term == m->term && m->vote && log->vote != m->vote))
 		(void)snprintf(why, sizeof(why),
-		    "term %" PRIu64 " or its vote was lost", m.term);
+		    "term %" PRIu64 " or its vote was lost", m->term);
 	if (*why) {
 		char file[RAFTDIR_NAME_MAX] = RAFTDIR_MARK_FILE;
 
@@ -95,4 +93,14 @@ bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
 		raftdir_defect(log, RAFTDIR_CORRUPT, file, log->offset, why);
 	}
 	return log->state != RAFTDIR_CORRUPT;
+}
+
+bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
+    const uint8_t *cluster_id, struct raftdir *log)
+{
+	struct raftdir_mark m;
+	const bool has_mark = raftdir_mark_read(data_dir, &m);
+
+	return raftdir_compare_mark(
+	    has_mark ? &m : nullptr, node_id, cluster_id, log);
 }

@@ -92,6 +92,36 @@ test_scrub_repairs_chunks() {
 	cmp "$chunk" "$work/value"
 }
 
+test_a_chunk_that_cannot_be_stored_is_not_called_lost() {
+	start_members
+	block_chunks 3
+	echo contents >"$work/value"
+	on 1 blob put file "$work/value"
+	refused 1 'cannot store 1 chunks.*disk' on 3 scrub
+	refused 1 'cannot store 1 chunks.*disk' on 3 blob verify file
+	unblock_chunks 3
+	on 3 scrub
+}
+
+# Start a node that has a snapshot and never pauses.
+start_busy_node() {
+	export TALLY_RAFT_SNAPSHOT_ENTRIES=10000000 TALLY_RAFT_SNAPSHOT_LOG_BYTES=10G
+	start_daemon "$work/busy"
+	tally set k marker=1
+	tally gc log --force
+	start_writers 1 4
+	wait_for status_is '.revision > 100'
+	tally scrub
+}
+
+test_a_busy_node_finds_a_corrupt_snapshot() {
+	start_busy_node
+	truncate -s 20 "$work"/busy/data/raft/snapshot-*[0-9]
+	for _ in 1 2 3 4 5; do
+		refused 1 'snapshot [0-9]+ is corrupt' tally scrub
+	done
+}
+
 test_unreachable_member_is_reported() {
 	start_members
 	wait_for on 1 leader transfer n1

@@ -356,8 +356,13 @@ static int run_verify(struct blob *b, struct transfer *t)
 static int on_verified(struct transfer *t)
 {
 	const struct download *d = download_of(t);
-	struct json_writer *w = reply_begin(t->request);
+	struct json_writer *w;
 
+	/* The counts alone would look like a loss. */
+	if (d->check.unstored && !blob_check_lost(&d->check))
+		return transfer_end(
+		    t, blob_fail_unstored(&d->check, &t->request->msg));
+	w = reply_begin(t->request);
 	json_u64(w, "size", d->list.size);
 	json_u64(w, "chunks", d->check.chunks);
 	json_u64(w, "damaged", d->check.corrupt);

@@ -47,7 +47,7 @@ static void describe_scrub(
 	uint64_t lost;
 
 	scrub_status(h->parts.scrub, &s);
-	lost = s.chunks.corrupt - s.chunks.repaired;
+	lost = blob_check_lost(&s.chunks);
 	*p = (struct progress){.has_started = s.number > 0,
 	    .is_running = s.is_running || !finding,
 	    .done = s.records + s.chunks.chunks,
@@ -73,6 +73,8 @@ static void describe_scrub(
 		    " chunks are corrupt or missing, and no reachable member has them; "
 		    "`tally blob lost` lists the blobs",
 		    lost);
+	else if (s.chunks.unstored)
+		p->err = blob_fail_unstored(&s.chunks, &p->message);
 	else if (finding && *finding)
 		p->err = tally_fail(&p->message, TALLY_ECORRUPT,
 		    "the store is intact, but %s; see `tally backup status`",
