@@ -59,6 +59,7 @@ dist_check_SCRIPTS += \
 	tests/integ/wrong_clock.sh \
 	tests/integ/cluster_api.sh \
 	tests/integ/maintenance.sh \
+	tests/integ/cold_objects.sh \
 	tests/integ/configure.sh \
 	tests/integ/control.sh \
 	tests/integ/control_cluster.sh \

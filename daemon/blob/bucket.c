@@ -463,7 +463,8 @@ static int read_newest(struct bucket *b, const char *cluster,
 	err = err ? err : TALLY_ENOTFOUND;
 	o = (const void *)found.p;
 	for (size_t i = found.len / sizeof(*o); is_unreadable(err) && i-- > 0;)
-		if (!is_live || !is_condemned(b, &o[i].copy))
+		/* A cold copy is not live, even while it is thawed. */
+		if (!is_live || (o[i].size && !is_condemned(b, &o[i].copy)))
 			err = read_copy(b, cluster, &o[i].copy, buf, out_len);
 	tally_buf_fini(&found);
 	return err;
@@ -550,7 +551,7 @@ static int scan_list(struct bucket_scan *s, size_t i, int digits)
 		    o[k].copy.hash, s->hashes, s->n, BLOB_HASH_LEN, hash_cmp);
 		uint8_t *state;
 
-		if (!hash)
+		if (!hash || !o[k].size) /* a cold copy counts as absent */
 			continue;
 		state = &s->states[(size_t)(hash - s->hashes) / BLOB_HASH_LEN];
 		if (!is_condemned(s->bucket, &o[k].copy)) {

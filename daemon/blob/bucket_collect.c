@@ -158,7 +158,9 @@ static int report_unlisted(const struct pass *p,
 	for (size_t at = 0, i = 0; at < p->used.len; at += BLOB_HASH_LEN) {
 		const uint8_t *hash = p->used.p + at;
 
-		while (i < n && memcmp(o[i].copy.hash, hash, BLOB_HASH_LEN) < 0)
+		/* A cold copy counts as absent. */
+		while (i < n && (!o[i].size || memcmp(o[i].copy.hash, hash,
+						   BLOB_HASH_LEN) < 0))
 			i++;
 		if (i < n && memcmp(o[i].copy.hash, hash, BLOB_HASH_LEN) == 0)
 			continue;

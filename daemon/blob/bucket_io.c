@@ -11,6 +11,7 @@
 
 #include "base/clock.h"
 #include "base/list.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "daemon/util/alarm.h"
 #include "repo/blob_bucket.h"
@@ -177,8 +178,11 @@ int bucket_io_get(struct bucket_io *b, const char *name, struct tally_buf *out)
 	if (err)
 		return err;
 	err = object_get(c->store, name, out, &c->msg);
-	if (err != TALLY_ETOOBIG)
+	if (err != TALLY_ETOOBIG && err != TALLY_ECORRUPT)
 		return request_end(c, err);
+	if (err == TALLY_ECORRUPT)
+		tally_log(TALLY_LOG_WARN, "cannot read an object in blobs.s3",
+		    F_STR("reason", c->msg.text), F_END);
 	(void)request_end(c, 0);
 	return TALLY_ECORRUPT;
 }

@@ -25,7 +25,7 @@ bool bucket_io_is_failing(struct bucket_io *b);
 int bucket_io_put(struct bucket_io *b, const char *name,
     struct tally_bytes data) TALLY_MUST_CHECK;
 /* Append an object to out. Fails with TALLY_ENOTFOUND, or with TALLY_ECORRUPT
- * if it exceeds the limit of out. */
+ * if it is cold or exceeds the limit of out. */
 int bucket_io_get(struct bucket_io *b, const char *name,
     struct tally_buf *out) TALLY_MUST_CHECK;
 int bucket_io_delete(struct bucket_io *b, const char *name) TALLY_MUST_CHECK;

@@ -33,7 +33,7 @@ X(CORRUPT, "corrupt", "a member repairs itself once it reaches a healthy one; if
 X(STORE_DELETED, "store_deleted", "do not stop tallyd, which holds the only copy; free disk space, or take a backup or copy the data to another disk")
 X(REPAIRED, "repaired", "check the node's disk; then remove the named directory from its data directory to clear this alarm")
 X(CHUNK_MISSING, "chunk_missing", "wait while the node fetches them; if the number does not fall, check its log and its free space", .impact = ALARM_DEGRADES_VOTER)
-X(CHUNK_LOST, "chunk_lost", "start any member that is down; otherwise restore from a backup, upload again or delete the blobs that `tally blob lost` lists")
+X(CHUNK_LOST, "chunk_lost", "start any member that is down, or thaw objects that blobs.s3 has moved to an archive class; otherwise restore from a backup, upload again or delete the blobs that `tally blob lost` lists")
 X(BLOB_DIR, "blob_dir", "mount that node's volume for blobs; if it is permanently lost and no member can refill it, remove the file blobs-claim from the data directory", .blocks = ALARM_RECEIVER | ALARM_CHUNK_VOTER)
 X(BLOB_DISK_FULL, "blob_disk_full", "follow the advice in the alarm, which changes with each step; or add space to that node's disk for blobs", .blocks = ALARM_RECEIVER | ALARM_CHUNK_VOTER)
 X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same blobs.key_file; keys and cached blobs remain available", .blocks = ALARM_RECEIVER)

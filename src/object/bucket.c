@@ -59,7 +59,14 @@ static int bucket_stat(struct object_store *s, const char *name,
 		return tally_fail(msg, TALLY_EIO,
 		    "the S3 server reported no size for %s", name);
 	*out_size = r.content_length;
-	return err;
+	if (err || !r.may_be_cold)
+		return err;
+	/* It has the same class while it is thawed. */
+	err = object_check_readable(s, name, msg);
+	if (err != TALLY_ECORRUPT)
+		return err;
+	*out_size = 0;
+	return 0;
 }
 
 static bool starts_at(const struct s3_request *r, uint64_t offset)
@@ -114,6 +121,8 @@ static int bucket_read(struct object_store *s, const char *name,
 		r.header = range;
 	}
 	err = s3_send(client_of(s), &r, msg);
+	if (err == TALLY_ECORRUPT)
+		return tally_fail(msg, err, "%s " OBJECT_IS_COLD, name);
 	if (!err)
 		err = check_extent(
 		    s, &r, offset, len, out->len - initial_len, msg);
@@ -137,7 +146,7 @@ struct page {
 	const char *prefix; /* of keys: the client's, then the listing's */
 	size_t root_len;
 	char key[S3_XML_TEXT_MAX];
-	bool has_size, is_listing, is_truncated;
+	bool has_size, is_cold, is_listing, is_truncated;
 	uint64_t size;
 	char next_token[S3_XML_TEXT_MAX];
 	struct tally_errmsg *msg;
@@ -159,9 +168,9 @@ static int on_contents(struct page *p)
 	if (strncmp(p->key, p->prefix, strlen(p->prefix)))
 		return faulty_listing(p, "has a key outside that prefix");
 	err = object_listing_add(
-	    p->listing, p->key + p->root_len, p->size, p->msg);
+	    p->listing, p->key + p->root_len, p->is_cold ? 0 : p->size, p->msg);
 	p->key[0] = '\0';
-	p->has_size = false;
+	p->has_size = p->is_cold = false;
 	return err;
 }
 
@@ -173,6 +182,8 @@ static int on_element(const char *element, const char *text, void *arg)
 		strcpy(p->key, text);
 	} else if (!strcmp(element, "Size")) {
 		p->has_size = s3_parse_size(text, &p->size);
+	} else if (!strcmp(element, "StorageClass")) {
+		p->is_cold = s3_is_archive_class(text);
 	} else if (!strcmp(element, "IsTruncated")) {
 		p->is_truncated = !strcmp(text, "true");
 		p->is_listing = p->is_truncated || !strcmp(text, "false");

@@ -120,6 +120,9 @@ int object_create(struct object_store *s, const char *name,
 		return err;
 	tally_buf_init(&old, data.len + 1);
 	err = object_read(s, name, 0, data.len + 1, &old, msg);
+	/* No earlier attempt has just stored an object that is cold. */
+	if (err == TALLY_ECORRUPT)
+		err = TALLY_EEXIST;
 	if (!err && !tally_bytes_eq(tally_buf_bytes(&old), data))
 		err = tally_fail(msg, TALLY_EEXIST,
 		    "object %s already exists with different contents", name);
@@ -171,6 +174,16 @@ int object_get(struct object_store *s, const char *name, struct tally_buf *out,
     struct tally_errmsg *msg)
 {
 	return object_read(s, name, 0, OBJECT_WHOLE, out, msg);
+}
+
+int object_check_readable(
+    struct object_store *s, const char *name, struct tally_errmsg *msg)
+{
+	struct tally_buf byte = tally_buf(SIZE_MAX);
+	const int err = object_read(s, name, 0, 1, &byte, msg);
+
+	tally_buf_fini(&byte);
+	return err;
 }
 
 int object_delete(

@@ -12,6 +12,11 @@
  * credentials or it rejects them, TALLY_EAGAIN while the circuit breaker
  * (base/breaker.h) is tripped, TALLY_EINTR on cancellation, and file system
  * errors.
+ *
+ * An object is *cold* if a bucket has moved it to an archive class. It is like
+ * one that has lost its contents: it has the size 0, and reading it fails with
+ * TALLY_ECORRUPT. But it is not absent, so whatever it refers to stays in use.
+ * While an operator has it thawed, only listings still show it as cold.
  */
 #ifndef TALLY_OBJECT_OBJECT_STORE_H
 #define TALLY_OBJECT_OBJECT_STORE_H
@@ -20,6 +25,9 @@
 #include "base/err.h"
 
 enum { OBJECT_NAME_MAX = 512 };
+
+/* Follows the name of a cold object in a message. */
+#define OBJECT_IS_COLD "is in an archive storage class, and must be thawed"
 
 struct tally_dir;
 
@@ -113,6 +121,10 @@ int object_get(struct object_store *s, const char *name, struct tally_buf *out,
 /* Append len bytes from offset to out, or fewer at the end of the object. */
 int object_read(struct object_store *s, const char *name, uint64_t offset,
     size_t len, struct tally_buf *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Read the first byte, if any, to distinguish a cold object from an
+ * empty one. */
+int object_check_readable(struct object_store *s, const char *name,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Delete an object. A missing object is not an error. */
 int object_delete(struct object_store *s, const char *name,

@@ -442,6 +442,13 @@ static bool is_among(const char *code, const char *const *list)
 	return *list != NULL;
 }
 
+bool s3_is_archive_class(const char *name)
+{
+	static const char *const classes[] = {"GLACIER", "DEEP_ARCHIVE", NULL};
+
+	return is_among(name, classes);
+}
+
 /* Status 404 may also mean that the bucket is missing. */
 static bool is_object_missing(const struct s3_request *r, const char *code)
 {
@@ -467,6 +474,8 @@ static int classify(
 	    status == 429 || status == 503 || is_among(code, throttled);
 	if (out->is_throttled || is_among(code, transient))
 		return TALLY_ECONN;
+	if (!strcmp(code, "InvalidObjectState"))
+		return TALLY_ECORRUPT;
 	/* The response to HEAD has no body that could say ExpiredToken. */
 	out->has_bad_keys = status == 401 || status == 403 ||
 			    is_among(code, bad_keys) ||
@@ -538,6 +547,9 @@ static int check_response(struct s3_client *c, struct tally_errmsg *msg)
 	    strstr(response_header(c, "Transfer-Encoding"), "chunked");
 	snprintf(r->content_range, sizeof(r->content_range), "%s",
 	    response_header(c, "Content-Range"));
+	r->may_be_cold =
+	    s3_is_archive_class(response_header(c, "x-amz-storage-class")) ||
+	    *response_header(c, "x-amz-archive-status");
 	return 0;
 }
 

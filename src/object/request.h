@@ -27,6 +27,7 @@ struct s3_request {
 	uint64_t content_length; /* or S3_UNKNOWN */
 	char content_range[80];
 	bool is_delimited; /* a truncated body would have been noticed */
+	bool may_be_cold;  /* the object is in an archive class or tier */
 };
 
 /* Create a client for s3://BUCKET[/PREFIX]. Returns TALLY_EINVAL for invalid
@@ -40,6 +41,8 @@ const char *s3_client_prefix(const struct s3_client *c);
 
 /* Append text to url in the percent-encoding that signatures require. */
 void s3_put_encoded(struct tally_buf *url, const char *text, bool is_path);
+/* Report whether objects of a storage class must be thawed to be read. */
+bool s3_is_archive_class(const char *name);
 /* Parse a decimal number of bytes. */
 bool s3_parse_size(const char *text, uint64_t *out);
 

@@ -75,6 +75,9 @@ int bucket_attach(struct object_store *s, const char *cluster,
 			err = object_get(s, name, &stored, msg);
 		}
 	}
+	/* It is cold, which says nothing about the key. */
+	if (err == TALLY_ECORRUPT)
+		err = TALLY_EIO;
 	if (!err && key)
 		err = crypt_open(
 		    key, name, tally_buf_bytes(&stored), &plain, msg);

@@ -239,6 +239,19 @@ static int wrong_size(struct repo *r, const struct timeline_id *t,
 	    chunk_ref_name(t, ref).s, size, ref->size);
 }
 
+/* Fail for a chunk that is empty, cold or recorded as corrupt. No writer reuses
+ * it, so it needs no further record. */
+static int unusable(struct repo *r, const char *name, struct tally_errmsg *msg)
+{
+	const int err = object_check_readable(r->objects, name, msg);
+
+	if (err == TALLY_ENOTFOUND)
+		return missing(r, name, msg);
+	r->faults++;
+	return err ? err
+		   : tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt", name);
+}
+
 int chunk_ref_check(struct repo *r, const struct timeline_id *t,
     const struct tally_buf *listed, const struct chunk_ref *ref,
     struct tally_errmsg *msg)
@@ -252,12 +265,14 @@ int chunk_ref_check(struct repo *r, const struct timeline_id *t,
 		return 0;
 	name = chunk_ref_name(t, ref);
 	if (repo_is_corrupt(r, name.s))
-		return tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt", name.s);
+		return unusable(r, name.s, msg);
 	if (found && found->size == ref->size)
 		return 0;
 	err = object_stat(r->objects, name.s, &size, msg);
 	if (err == TALLY_ENOTFOUND)
 		return missing(r, name.s, msg);
-	return err || size == ref->size ? err
-					: wrong_size(r, t, ref, size, msg);
+	if (err || size == ref->size)
+		return err;
+	return size ? wrong_size(r, t, ref, size, msg)
+		    : unusable(r, name.s, msg);
 }

@@ -68,7 +68,7 @@ static int on_versioned(const char *name, uint64_t size, void *arg)
 			err = TALLY_EEXIST;
 	}
 	tally_buf_fini(&raw);
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	return err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT ? 0 : err;
 }
 
 /* The version of a manifest can be read without its key. A stray backup by an

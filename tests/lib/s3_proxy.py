@@ -7,6 +7,10 @@ The file DIRECTORY/fault holds "NAME [COUNT]". It applies the fault NAME to the
 next COUNT requests, or to all of them. Like Amazon's buckets with Object Lock,
 the proxy always refuses an upload without a checksum.
 
+DIRECTORY/classes has lines "CLASS KEY", for the objects that a lifecycle rule
+has moved. An upload removes its line. While DIRECTORY/thawed exists, those in an
+archive class can be read.
+
 It also acts as the instance metadata service, a container's endpoint (/container)
 and STS (/sts), all of which return the credentials in DIRECTORY/sts.xml.
 """
@@ -67,6 +71,31 @@ EDITS = {
 }
 
 
+def apply_classes(method, target, status, headers, body):
+    """Change the server's response as the storage classes require."""
+    path, key = DIRECTORY / "classes", target.split("/", 2)[-1]
+    with lock:
+        lines = path.read_text().splitlines() if path.exists() else []
+        classes = dict(line.split()[::-1] for line in lines)
+        if method == "PUT" and status == 200 and classes.pop(key, None):
+            path.write_text("".join(f"{c} {k}\n" for k, c in classes.items()))
+
+    def reclassify(entry):
+        name = re.search(rb"<Key>(.*?)</Key>", entry[0])[1].decode()
+        return entry[0].replace(b">STANDARD<", f">{classes.get(name, 'STANDARD')}<".encode())
+
+    if classes and "list-type=2" in target:
+        return status, headers, ENTRY.sub(reclassify, body)
+    if key not in classes or status not in (200, 206):
+        return status, headers, body
+    if method == "GET" and classes[key] != "GLACIER_IR" and not (DIRECTORY / "thawed").exists():
+        return error(403, "InvalidObjectState")
+    headers["x-amz-storage-class"] = classes[key]
+    if classes[key] == "INTELLIGENT_TIERING":
+        headers["x-amz-archive-status"] = "ARCHIVE_ACCESS"
+    return status, headers, body
+
+
 def take_fault():
     path = DIRECTORY / "fault"
     with lock:
@@ -107,7 +136,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         wanted = ["ETag", "Content-Range"] + ["Content-Length"] * (self.command == "HEAD")
         response = r.status, {h: r.headers[h] for h in wanted if h in r.headers}, r.read()
         server.close()
-        return response
+        return apply_classes(self.command, self.path, *response)
 
     def serve(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))

@@ -105,6 +105,7 @@ int segment_load(struct repo *r, const struct timeline_id *t, struct segment *s,
 	    head.len > b->len && head.len <= HEADER_MAX)
 		err = object_read(
 		    r->objects, name.s, b->len, head.len - b->len, b, msg);
+	s->is_cold = err == TALLY_ECORRUPT;
 	in = tally_reader(b->p, b->len);
 	return err ? err : take_header(r, t, &in, s, msg);
 }

@@ -131,7 +131,7 @@ static int reread(struct loading *l, struct segment *s)
 	return err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Add a segment if it exists. size is that of the listing, or 0. */
+/* Add a segment if it exists. size is that of the listing, or 0 if unknown. */
 static int request(
     struct loading *l, unsigned level, uint64_t first, uint64_t size)
 {
@@ -169,7 +169,7 @@ static int on_segment(const char *name, uint64_t size, void *arg)
 
 	if (!parse_name(&l->found.id, name, &s))
 		return 0;
-	return request(l, s.level, s.first, size ? size : UINT64_MAX);
+	return request(l, s.level, s.first, size);
 }
 
 struct peek {

@@ -28,7 +28,8 @@ struct segment {
 	/* Not stored. */
 	uint64_t size;
 	uint64_t reach;  /* the highest last revision up to this segment */
-	bool is_corrupt; /* or lacks a chunk */
+	bool is_corrupt; /* or lacks a chunk, or is cold */
+	bool is_cold;    /* see object_store.h */
 };
 
 /* The revision was still current at the time. Zero if there is none. */

@@ -87,7 +87,7 @@ static int pin(struct marking *k, const struct tally_buf *refs,
 				return rc;
 		}
 		/* Each truncated chunk needs a record of its damage. */
-		if (!err || (err == TALLY_ECORRUPT && found &&
+		if (!err || (err == TALLY_ECORRUPT && found && found->size &&
 				found->size != ref->size))
 			rc = chunk_ref_check(
 			    k->repo, k->id, k->listed, ref, why);
@@ -127,7 +127,10 @@ static int inventory_segment(struct marking *k, struct segment *s)
 	k->bytes += s->size;
 	k->inventory->bytes += s->size;
 	if (!err && s->is_corrupt)
-		err = tally_fail(&why, TALLY_ECORRUPT, "%s is corrupt", name.s);
+		err = tally_fail(&why, TALLY_ECORRUPT, "%s %s", name.s,
+		    s->is_cold ? OBJECT_IS_COLD : "is corrupt");
+	/* It will need its chunks once it is thawed. */
+	k->inventory->has_opaque_pin |= s->is_cold;
 	if (err == NEEDS_LISTING)
 		return err;
 	err = confirm_corruption(k, name.s, err, &why);

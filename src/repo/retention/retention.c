@@ -505,10 +505,16 @@ static bool base_precedes(
 	       m->state.revision <= oldest->state.revision;
 }
 
-static bool segment_precedes(
-    const struct segment *s, const struct manifest *oldest)
+static bool segment_precedes(const struct timeline *t, const struct segment *s,
+    const struct manifest *oldest)
 {
-	return MAX(s->first, s->last) <= oldest->state.revision;
+	if (!s->is_cold)
+		return MAX(s->first, s->last) <= oldest->state.revision;
+	/* Its end is unknown, but the next segment continues from there. */
+	for (const struct segment *g = s + 1; g != t->segments + t->count; g++)
+		if (g->first > s->first)
+			return g->first - 1 <= oldest->state.revision;
+	return false;
 }
 
 /* Report whether expire would delete anything. */
@@ -532,7 +538,7 @@ static bool has_expired(
 		if (base_precedes(m, oldest))
 			return true;
 	for (size_t i = 0; i < t->count; i++)
-		if (segment_precedes(&t->segments[i], oldest))
+		if (segment_precedes(t, &t->segments[i], oldest))
 			return true;
 	return false;
 }
@@ -554,7 +560,7 @@ static int expire_archive(struct retention_worker *worker,
 	for (size_t i = 0; !err && i < t->count; i++) {
 		const struct segment *s = &t->segments[i];
 
-		if (!segment_precedes(s, oldest))
+		if (!segment_precedes(t, s, oldest))
 			continue;
 		err = repo_delete(worker->repo, &t->id,
 		    segment_name(&t->id, s->level, s->first).s, msg);

@@ -209,6 +209,8 @@ int tar_store_open(struct object_store *outer, const char *name,
 	    .name = tally_strdup(name)};
 	err =
 	    outer ? object_stat(outer, name, &s->size, msg) : open_file(s, msg);
+	if (!err && outer && !s->size)
+		err = object_check_readable(outer, name, msg);
 	if (!err)
 		err = read_headers(s, &block, msg);
 	tally_buf_fini(&block);
