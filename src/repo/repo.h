@@ -43,6 +43,8 @@ struct repo_opts {
 	int level;           /* of zstd; 0 for no compression */
 	uint64_t rate_limit; /* bytes per second written by snapshot_take */
 	uint32_t branch;     /* that is written; see struct timeline_id */
+	/* The catalog includes the files of contrib/cron/offsite-backup. */
+	bool lists_bare_files;
 	/* Hide the manifests of all timelines but the one of this name. */
 	const char *timeline;
 	/* Identify a writer. run_id differs for each start of the process. */

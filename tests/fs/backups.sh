@@ -87,7 +87,7 @@ cp -r "$b/delta/" "$work/copies"
 (cd "$work/copies/delta" && sha256sum --strict -c sha256sum) || fail "sha256sum of an increment"
 tally restore --from "$work/copies/delta/data" --data-dir "$work/restored"
 "$top_srcdir/contrib/cron/offsite-backup" "$mnt" "$work/copies" 1
-tally restore --from "$work"/copies/*.backup --data-dir "$work/offsite"
+tally restore --from "$work/copies" --data-dir "$work/offsite"
 # After an outage, the job retains three days, however many copies each had.
 for hour in 1T01 2T01 2T02 3T01 3T02 3T03 3T04; do
 	touch -d 2020-01-04 "$work/copies/tally-2020010${hour}0000Z-000001.backup"

@@ -192,6 +192,31 @@ test_a_chunk_that_no_source_has_prevents_nothing_else() {
 	[ -d partial/state ] || fail "the rest was not retained"
 }
 
+test_the_directory_of_the_cron_job_is_a_location() {
+	take_backups
+	last=$(tally backup new)
+	mkdir offsite
+	for id in "$all" "$last"; do
+		tally backup download "$id" "offsite/tally-$id.backup"
+	done
+	echo unfinished >offsite/tally-29990101T000000Z-000001.backup.tmp
+	set -- --from offsite --encryption-key-file key
+	tally backup status "$@" | grep "from backup $last"
+	tally backup list "$@" | grep "$all.*complete"
+	tally backup show "$@" nightly | grep "$all"
+	tally backup verify "$@"
+	tally restore "$@" -D newest | grep "restored.*$last"
+	tally restore "$@" backup:nightly --yes
+	prints good tally get app/host
+	refused 1 'key' tally restore --from offsite -D never
+
+	truncate -s 5000 "offsite/tally-$last.backup"
+	refused 1 "$last may be the newest.*$all" tally restore "$@" -D never
+	rm "offsite/tally-$last.backup"
+	gzip "offsite/tally-$all.backup"
+	refused 1 "$all.backup.gz" tally backup status "$@"
+}
+
 test_a_wrapped_backup_is_read() {
 	require zstd xz bzip2
 	start_daemon "$work/node"

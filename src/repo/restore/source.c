@@ -149,6 +149,7 @@ static int open_site(const char *location, const struct repo_opts *opts,
 	err = repo_open(location, opts, &out->repo, msg);
 	if (err)
 		return err;
+	out->repo->opts.lists_bare_files = true;
 	out->name = out->repo->location;
 	return catalog_load(out->repo, &out->catalog, msg);
 }
@@ -214,6 +215,38 @@ static int search_parents(char *path, const struct repo_opts *opts,
 	return TALLY_ENOTFOUND;
 }
 
+struct stray_search {
+	const char *location;
+	struct tally_errmsg *msg;
+};
+
+static int on_stray(const char *name, uint64_t size, void *arg)
+{
+	const struct stray_search *s = arg;
+	const char *suffix = strstr(name, ".backup");
+
+	/* The cron job has not finished a .tmp file. */
+	if (!size || !suffix || strstr(suffix, ".tmp"))
+		return 0;
+	return tally_fail(s->msg, TALLY_EINVAL,
+	    "%s holds backup files that are not named tally-ID.backup, such as %s; "
+	    "give one of them to --from",
+	    s->location, name);
+}
+
+/* Open a location without any manifest. It must not pass for empty if it holds
+ * data files that have been renamed or compressed. */
+static int open_empty(const char *location, const struct repo_opts *opts,
+    struct repo_site *out, struct tally_errmsg *msg)
+{
+	const int err = open_site(location, opts, out, msg);
+
+	if (err || out->catalog.count)
+		return err;
+	return object_list(out->repo->objects, "tally", NULL, on_stray,
+	    &(struct stray_search){location, msg}, msg);
+}
+
 int repo_source_open(const char *from, const struct repo_opts *opts,
     struct repo_source *out, struct tally_errmsg *msg)
 {
@@ -240,7 +273,7 @@ int repo_source_open(const char *from, const struct repo_opts *opts,
 			err =
 			    object_store_is_s3(from) ||
 				    has_type(from, "", S_IFDIR)
-				? open_site(from, opts, &out->site, msg)
+				? open_empty(from, opts, &out->site, msg)
 				: tally_fail(msg, TALLY_ENOTFOUND,
 				      "%s does not exist, and names no backup",
 				      from);

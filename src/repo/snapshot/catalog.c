@@ -162,19 +162,22 @@ static int load_file(
     struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
 	struct tally_errmsg why = {""};
+	const struct repo_name data = manifest_data_name(m);
 	struct manifest found;
 	int err =
 	    object_stat(r->objects, manifest_name(m).s, &m->stored_size, msg);
 
 	if (err)
 		return err;
-	err = repo_file_describe(r->objects, backup_file_name(m->id, "data").s,
-	    &r->opts, &found, &why);
+	if (m->is_bare) /* that size is the data file's */
+		m->stored_size = 0;
+	err = repo_file_describe(r->objects, data.s, &r->opts, &found, &why);
 	if (!err && strcmp(found.id, m->id) != 0)
-		err = tally_fail(&why, TALLY_ECORRUPT,
-		    "%s/data holds backup %s", m->id, found.id);
+		err = tally_fail(&why, TALLY_ECORRUPT, "%s holds backup %s",
+		    data.s, found.id);
 	if (!err) {
 		found.stored_size = m->stored_size;
+		found.is_bare = m->is_bare;
 		*m = found;
 	} else if (err == TALLY_ENOTFOUND || repo_is_untrusted(err)) {
 		manifest_distrust(
@@ -231,6 +234,14 @@ static int on_object(const char *name, uint64_t size, void *arg)
 	return 0;
 }
 
+static int on_bare_file(const char *name, uint64_t size, void *arg)
+{
+	struct loading *l = arg;
+
+	(void)size;
+	return request(l->repo, &l->found, name, l->msg);
+}
+
 static int load_verdict(struct loading *l, const char *name)
 {
 	char id[BACKUP_ID_LEN + 1];
@@ -252,14 +263,14 @@ static int check_file(struct loading *l, struct manifest *m)
 {
 	uint64_t size = 0;
 	int err = object_stat(
-	    l->repo->objects, backup_file_name(m->id, "data").s, &size, l->msg);
+	    l->repo->objects, manifest_data_name(m).s, &size, l->msg);
 
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	if (size == m->size)
 		return 0;
-	(void)tally_fail(
-	    &m->error, 0, "%s/data is missing or has changed", m->id);
+	(void)tally_fail(&m->error, 0, "%s is missing or has changed",
+	    manifest_data_name(m).s);
 	m->status = BACKUP_CORRUPT;
 	return 0;
 }
@@ -277,6 +288,9 @@ static int load(struct repo *r, const char *prefix, bool with_bases,
 	if (!err && with_bases)
 		err = object_list(
 		    r->objects, MANIFEST_BASES, NULL, on_object, &l, msg);
+	if (!err && prefix && r->opts.lists_bare_files)
+		err = object_list(r->objects, MANIFEST_BARE_FILES, NULL,
+		    on_bare_file, &l, msg);
 	for (size_t i = 0; !err && i < c->count; i++)
 		err = request(r, &l.found, manifest_name(&c->items[i]).s, msg);
 	if (!err)

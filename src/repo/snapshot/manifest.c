@@ -164,10 +164,23 @@ struct repo_name backup_file_name(const char *id, const char *file)
 	return name;
 }
 
+struct repo_name manifest_data_name(const struct manifest *m)
+{
+	struct repo_name name;
+
+	if (!m->is_bare)
+		return backup_file_name(m->id, "data");
+	(void)snprintf(
+	    name.s, sizeof(name.s), MANIFEST_BARE_FILES "%s.backup", m->id);
+	return name;
+}
+
 struct repo_name manifest_name(const struct manifest *m)
 {
 	struct repo_name name;
 
+	if (m->is_bare)
+		return manifest_data_name(m);
 	if (!m->is_base)
 		return backup_file_name(
 		    m->id, m->is_file ? "manifest.json" : MANIFEST_FILE);
@@ -185,11 +198,16 @@ bool manifest_parse_name(const char *name, struct manifest *out)
 	if (out->is_base)
 		id = repo_parse_timeline(
 		    name + strlen(MANIFEST_BASES), &out->timeline);
+	out->is_bare =
+	    !strncmp(name, MANIFEST_BARE_FILES, strlen(MANIFEST_BARE_FILES));
+	if (out->is_bare)
+		id = name + strlen(MANIFEST_BARE_FILES);
 	if (!id || strlen(id) < BACKUP_ID_LEN)
 		return false;
 	memcpy(out->id, id, BACKUP_ID_LEN);
-	out->is_file =
-	    !out->is_base && strcmp(id + BACKUP_ID_LEN, "/manifest.json") == 0;
+	out->is_file = out->is_bare ||
+		       (!out->is_base &&
+			   strcmp(id + BACKUP_ID_LEN, "/manifest.json") == 0);
 	return backup_id_valid(out->id) &&
 	       strcmp(manifest_name(out).s, name) == 0;
 }
@@ -325,6 +343,7 @@ void manifest_distrust(
 {
 	struct manifest out = {.is_base = m->is_base,
 	    .is_file = m->is_file,
+	    .is_bare = m->is_bare,
 	    .timeline = m->timeline,
 	    .stored_size = m->stored_size,
 	    .status =
@@ -382,7 +401,7 @@ int manifest_delete(
 	const size_t count = m->is_file ? 4 : 2;
 	int err = repo_delete(r, &m->timeline, manifest_name(m).s, msg);
 
-	if (m->is_base)
+	if (m->is_base || m->is_bare)
 		return err;
 	for (size_t i = 0; !err && i < count; i++)
 		err = object_delete(

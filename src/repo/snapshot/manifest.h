@@ -75,6 +75,7 @@ struct manifest {
 	/* Not objects, but ID/data (tar.h) beside ID/manifest.json, as left by
 	 * copying a backup's directory out of a mount. */
 	bool is_file;
+	bool is_bare; /* that data file is tally-ID.backup, and stands alone */
 	enum backup_state status;
 	struct tally_errmsg error; /* unless it is complete */
 	/* The repository has a record of that error, and whether an inventory

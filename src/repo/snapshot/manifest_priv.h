@@ -9,10 +9,13 @@
 
 #define MANIFEST_BACKUPS "2" /* the prefix of every ID */
 #define MANIFEST_BASES "bases/"
+#define MANIFEST_BARE_FILES "tally-"
 
 struct repo_name manifest_name(const struct manifest *m);
 /* Return the name of a file in the directory of a backup. */
 struct repo_name backup_file_name(const char *id, const char *file);
+/* Return the name of the data file of m, which has is_file. */
+struct repo_name manifest_data_name(const struct manifest *m);
 /* Parse the name of a manifest into a zeroed *out. */
 bool manifest_parse_name(const char *name, struct manifest *out);
 

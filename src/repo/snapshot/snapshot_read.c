@@ -187,8 +187,7 @@ int snapshot_point_open(struct repo *r, const struct manifest *m,
 	if (err || m->is_file)
 		return err ? err
 			   : repo_file_point(r->objects,
-				 backup_file_name(m->id, "data").s, &r->opts,
-				 out, msg);
+				 manifest_data_name(m).s, &r->opts, out, msg);
 	p = tally_new(struct snapshot_point);
 	p->repo = r;
 	p->m = *m;

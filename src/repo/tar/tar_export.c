@@ -242,7 +242,7 @@ int tar_export_read(struct tar_export *e, uint64_t offset, size_t len,
 {
 	if (e->m.is_file)
 		return object_read(e->repo->objects,
-		    backup_file_name(e->m.id, "data").s, offset, len, out, msg);
+		    manifest_data_name(&e->m).s, offset, len, out, msg);
 	while (len && offset < e->m.size) {
 		const size_t i = find_member(e, offset);
 		const size_t n = MIN(len, e->offsets[i + 1] - offset);
