@@ -202,6 +202,8 @@ libcore_a_SOURCES = \
 	src/repo/retention/describe.h \
 	src/repo/retention/retention.c \
 	src/repo/retention/retention.h \
+	src/repo/retention/plaintext.c \
+	src/repo/retention/plaintext.h \
 	src/repo/retention/policy.c \
 	src/repo/retention/policy.h \
 	src/repo/retention/schedule.c \

@@ -327,6 +327,29 @@ static void watch_keys(const struct repo_scheduler *sched)
 		alarm_clear(ALARM_BACKUP_KEY);
 }
 
+static void watch_plaintext(const struct repo_scheduler *sched)
+{
+	size_t backups = 0, bases = 0;
+	bool has_remains = false;
+
+	for (size_t i = 0; i < sched->place_count; i++) {
+		const struct retention_report *r = &sched->places[i].report;
+
+		backups += r->plain_backups;
+		bases += r->plain_bases;
+		has_remains |= r->has_plain_remains;
+	}
+	if (backups || bases)
+		alarm_raise(ALARM_BACKUP_PLAINTEXT,
+		    "unencrypted copies remain from before the key was set: %zu backups and %zu archive bases",
+		    backups, bases);
+	else if (has_remains)
+		alarm_raise(ALARM_BACKUP_PLAINTEXT,
+		    "the chunks of deleted unencrypted backups remain");
+	else
+		alarm_clear(ALARM_BACKUP_PLAINTEXT);
+}
+
 static void watch_backups(struct repo_scheduler *sched)
 {
 	const struct scheduled_location *p = sched->places,
@@ -350,6 +373,7 @@ static void watch_backups(struct repo_scheduler *sched)
 				     : last->report.blocked.text);
 	watch_age(sched);
 	watch_keys(sched);
+	watch_plaintext(sched);
 	metrics_set(METRIC_BACKUP_RESTORABLE,
 	    r->has_backup ? (uint64_t)r->backup.created_ns : 0);
 	metrics_set(METRIC_BACKUP_STORED,

@@ -54,4 +54,5 @@ X(BACKUP_OVERDUE, "backup_overdue", "run `tally backup create`, and check backup
 X(BACKUP_LOCATION, "backup_location", "restore access to backup.dir or backup.s3; see `tally backup status`")
 X(BACKUP_COLLECTION, "backup_collection", "run the command in the message; `tally backup status` shows what it would delete")
 X(BACKUP_KEY, "backup_key", "give every member the same backup.key_file or backup.passphrase_file, and restart those that differ")
+X(BACKUP_PLAINTEXT, "backup_plaintext", "take a backup and wait for retention to expire them, or run the command that `tally backup status` shows", .impact = ALARM_HARMLESS)
 /* clang-format on */

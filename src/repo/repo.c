@@ -269,6 +269,16 @@ int repo_own_timeline(struct repo *r, const uint8_t *cluster,
 	return err;
 }
 
+struct timeline_id repo_plain_timeline(
+    const struct repo *r, const uint8_t *cluster)
+{
+	struct timeline_id t = {};
+
+	memcpy(t.cluster, cluster, sizeof(t.cluster));
+	put_be32(t.key + AT_BRANCH, r->opts.branch);
+	return t;
+}
+
 uint32_t repo_branch_of(const struct repo *r, const struct timeline_id *t)
 {
 	return get_be32(t->key + AT_BRANCH) ^

@@ -115,6 +115,9 @@ int repo_check_writable(
 /* Get the timeline that cluster writes under the current key and branch. */
 int repo_own_timeline(struct repo *r, const uint8_t *cluster,
     struct timeline_id *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return the one that it would write without a key. */
+struct timeline_id repo_plain_timeline(
+    const struct repo *r, const uint8_t *cluster);
 bool timeline_id_eq(const struct timeline_id *a, const struct timeline_id *b);
 bool timeline_is_sealed(const struct timeline_id *t);
 

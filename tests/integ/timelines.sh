@@ -199,6 +199,7 @@ test_a_timeline_from_before_the_key_is_called_not_encrypted() {
 	tally backup create
 	wait_for is_archived
 	tally status --check
+	tally status | tr -s '\n ' ' ' | grep 'backup_plaintext.* 1 backups and 1 archive bases'
 	key="--encryption-key-file $work/key"
 	for command in list "show $backup" "list --from repo $key" "status --from repo $key" status; do
 		# shellcheck disable=SC2086 # several words
@@ -216,6 +217,26 @@ test_a_timeline_from_before_the_key_is_called_not_encrypted() {
 	tally backup status | not grep 'not encrypted'
 	tally scrub
 	wait_for tally status --check
+	wait_for lacks_alarm backup_plaintext
+}
+
+test_unencrypted_copies_expire_once_encrypted_ones_replace_them() {
+	start_configured node 'backup: {dir: repo, compression: 0}' 'archive: {enabled: true}'
+	wait_for is_archived
+	tally set password swordfish
+	plain=$(tally backup create)
+	wait_for is_archived
+	stop_daemon
+	make_secret key
+	start_configured node "backup: {dir: repo, key_file: $work/key, max_age: 1}" \
+		'archive: {enabled: true, max_age: 1}'
+	wait_for status_is 'any(.alarm_details[]; .message | test("1 backups and 0 archive bases"))'
+	tally backup verify --from repo "$plain"
+	tally backup create
+	wait_for lacks_alarm backup_plaintext
+	not grep -r swordfish repo
+	tally backup verify --archive --encryption-key-file key
+	tally status --check
 }
 
 test_latest_does_not_reach_back_before_a_rollback() {

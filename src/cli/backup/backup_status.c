@@ -42,14 +42,14 @@ static void print_prune(const cJSON *t, const cJSON *location, const char *own)
 
 	if (is_on_another_member(location, own)) {
 		(void)printf(
-		    "      its %s bytes never expire; `tally backup status` on %s shows how to delete them\n",
+		    "      it occupies %s bytes; `tally backup status` on %s shows how to delete them\n",
 		    cli_field(t, "bytes"), cli_field(location, "location"));
 		return;
 	}
 	tally_shell_word(&word,
 	    tally_bytes_str(*path ? path : cli_field(location, "location")));
 	(void)printf(
-	    "      its %s bytes never expire; if you need none of its states, run this and add --yes:\n"
+	    "      it occupies %s bytes; if you need none of its states, run this and add --yes:\n"
 	    "      tally backup prune --from %.*s --timeline %s\n",
 	    cli_field(t, "bytes"), (int)word.len, (const char *)word.p,
 	    cli_field(t, "timeline_id"));

@@ -27,10 +27,10 @@ enum { DAY_S = 86400, DAYS_MAX = INT64_MAX / NS_PER_S / DAY_S + 1 };
 
 /* Report whether something has reached max_age_ns, unless that is 0. */
 static bool policy_is_older(
-    tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now)
+    tally_nsec time_ns, tally_nsec max_age_ns, struct repo_time now)
 {
 	return max_age_ns && now.is_confirmed &&
-	       created_ns <= now.ns - now.lag_ns - max_age_ns;
+	       time_ns <= now.ns - now.lag_ns - max_age_ns;
 }
 
 static bool is_own_backup(const struct manifest *m, const uint8_t *cluster)
@@ -46,11 +46,17 @@ static bool can_replace(const struct manifest *other, const struct manifest *m)
 	       strcmp(other->tenant, m->tenant) == 0;
 }
 
+/* A manifest that cannot be read has only the time in its ID. */
+static tally_nsec created_ns(const struct manifest *m)
+{
+	return m->is_trusted ? m->created_ns : backup_id_time(m->id);
+}
+
 /* Return the day in UTC, counted from the epoch. The ID would not do: it stays
  * in the future after a clock has been ahead. */
 static size_t day_of(const struct manifest *m)
 {
-	return (size_t)(MAX(m->created_ns, 0) / NS_PER_S / DAY_S);
+	return (size_t)(MAX(created_ns(m), 0) / NS_PER_S / DAY_S);
 }
 
 /* Add m's day to a bitmap, and report whether it was new. */
@@ -103,6 +109,34 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
 		return true;
 	return limits->keep && newer >= limits->keep &&
 	       !begins_recent_day(c, m, limits->keep);
+}
+
+bool policy_plain_backup_is_expired(const struct catalog *c, size_t i,
+    const struct timeline_id *own, const struct repo_limits *limits,
+    struct repo_time now)
+{
+	const struct manifest *m = &c->items[i];
+	uint8_t seen[howmany(DAYS_MAX, NBBY)] = {0};
+	size_t newer = 0, later_days = 0;
+
+	if (m->is_base || m->is_file)
+		return false;
+	(void)add_day(seen, m);
+	while (++i < c->count) {
+		const struct manifest *other = &c->items[i];
+
+		if (!is_own_backup(other, own->cluster) ||
+		    !timeline_id_eq(&other->timeline, own) ||
+		    other->status != BACKUP_COMPLETE || *other->tenant)
+			continue;
+		newer++;
+		later_days += add_day(seen, other);
+	}
+	if (!newer)
+		return false;
+	if (policy_is_older(created_ns(m), limits->backup_max_age_ns, now))
+		return true;
+	return limits->keep && later_days >= limits->keep;
 }
 
 const struct manifest *policy_oldest_base(const struct catalog *c,

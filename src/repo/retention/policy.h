@@ -34,6 +34,13 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
     const uint8_t *cluster, const struct repo_limits *limits,
     struct repo_time now);
 
+/* Likewise for an unencrypted backup that precedes the encrypted timeline own.
+ * Its scope and state are unknown, so only the complete backups of all tenants
+ * in own count, and it is taken for the first of its day. */
+bool policy_plain_backup_is_expired(const struct catalog *c, size_t i,
+    const struct timeline_id *own, const struct repo_limits *limits,
+    struct repo_time now);
+
 /* Return the base before which everything has expired, or NULL: the newest
  * intact one that precedes the window, or a later one that satisfies the size
  * limit. *out_is_cut reports that this limit shortens the window. */

@@ -20,6 +20,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "repo/retention/plaintext.h"
 #include "repo/retention/superseded.h"
 #include "repo/lock.h"
 #include "repo/snapshot/manifest_priv.h"
@@ -45,6 +46,7 @@ struct retention_worker {
 	struct catalog catalog;
 	struct timeline_inventory own;
 	struct superseded_list others;
+	struct plaintext plain;
 	struct retention_report report;
 	size_t corrupt; /* in the previous inventory */
 
@@ -346,6 +348,9 @@ static int observe(struct retention_worker *worker,
 	if (!err)
 		err = superseded_inventory(worker->repo, &worker->catalog,
 		    &worker->others, evidence, msg);
+	if (!err)
+		err = plaintext_scan(worker->repo, &worker->catalog,
+		    &own->timeline.id, evidence, &worker->plain, msg);
 	if (err) { /* the next inventory is compared with the last good one */
 		free(own->ranges);
 		own->ranges = old;
@@ -355,6 +360,9 @@ static int observe(struct retention_worker *worker,
 	*r = (struct retention_report){.is_valid = r->is_valid,
 	    .bytes = own->bytes,
 	    .oldest_ns = find_oldest(worker),
+	    .plain_backups = worker->plain.backups,
+	    .plain_bases = worker->plain.bases,
+	    .has_plain_remains = worker->plain.has_remains,
 	    .holes = r->holes,
 	    .hole = r->hole,
 	    .lost = lost};
@@ -380,6 +388,7 @@ static int find_timeline(
 		return err;
 	inventory_fini(&worker->own);
 	worker->own.timeline.id = id;
+	worker->plain = (struct plaintext){};
 	worker->report.is_valid = worker->is_cut = false;
 	worker->corrupt = 0;
 	return 0;
@@ -492,8 +501,13 @@ static int write_base(struct retention_worker *worker,
 static bool is_expired_backup(const struct retention_worker *worker,
     const struct retention_facts *f, size_t i)
 {
-	return timeline_id_eq(&worker->catalog.items[i].timeline,
-		   &worker->own.timeline.id) &&
+	const struct timeline_id *t = &worker->catalog.items[i].timeline;
+	const struct timeline_id *own = &worker->own.timeline.id;
+
+	if (worker->plain.has_manifests && timeline_id_eq(t, &worker->plain.id))
+		return policy_plain_backup_is_expired(
+		    &worker->catalog, i, own, &f->limits, f->time);
+	return timeline_id_eq(t, own) &&
 	       policy_backup_is_expired(
 		   &worker->catalog, i, cluster(worker), &f->limits, f->time);
 }
@@ -540,7 +554,7 @@ static bool has_expired(
 	for (size_t i = 0; i < t->count; i++)
 		if (segment_precedes(t, &t->segments[i], oldest))
 			return true;
-	return false;
+	return plaintext_archive_is_expired(&worker->plain, c, oldest);
 }
 
 /* Delete the bases and segments that precede oldest. */
@@ -566,6 +580,15 @@ static int expire_archive(struct retention_worker *worker,
 		    segment_name(&t->id, s->level, s->first).s, msg);
 		worker->has_changed |= !err;
 	}
+	if (err || !plaintext_archive_is_expired(
+		       &worker->plain, &worker->catalog, oldest))
+		return err;
+	worker->has_changed = true;
+	err = plaintext_delete_archive(
+	    worker->repo, &worker->catalog, &worker->plain, msg);
+	if (!err)
+		tally_log(TALLY_LOG_INFO,
+		    "deleted the expired unencrypted archive", F_END);
 	return err;
 }
 
@@ -676,6 +699,37 @@ static int sweep(struct retention_worker *worker,
 	return err;
 }
 
+/* Report whether the unencrypted timeline has only garbage left, and the
+ * encrypted one is known to hold a state. */
+static bool may_sweep_plaintext(const struct retention_worker *worker)
+{
+	const struct retention_report *r = &worker->report;
+
+	/* A manifest that cannot be read may belong to either. */
+	if (worker->own.has_opaque_pin || *r->lost.text)
+		return false;
+	return worker->plain.has_remains && (r->has_backup || r->is_sound);
+}
+
+static int sweep_plaintext(struct retention_worker *worker,
+    const struct retention_facts *f, struct tally_errmsg *msg)
+{
+	const struct timeline_id *t = &worker->plain.id;
+	struct repo_lock lock;
+	uint64_t bytes;
+	int err = repo_lock(worker->repo, t, true, &lock, msg);
+
+	if (!err)
+		err = observe(worker, f, false, CHUNKS_ASSUME, msg);
+	if (!err && may_sweep_plaintext(worker)) {
+		worker->has_changed = true;
+		err = repo_purge_timeline(
+		    worker->repo, &worker->catalog, t, false, &bytes, msg);
+	}
+	repo_unlock(&lock);
+	return err;
+}
+
 /* --- the depth of a check */
 
 static void add_size(struct scan_size *size, const struct timeline_inventory *s)
@@ -710,7 +764,7 @@ static bool has_garbage(const struct retention_worker *worker)
 	     s != worker->others.items + worker->others.count; s++)
 		if (!s->is_divergent && may_sweep(worker, &s->inventory))
 			return true;
-	return may_sweep(worker, &worker->own);
+	return may_sweep(worker, &worker->own) || may_sweep_plaintext(worker);
 }
 
 /* Report whether there is something to delete, and it is worth the scan. */
@@ -921,6 +975,8 @@ static int tidy(struct retention_worker *worker,
 		if (may_delete && !s->is_divergent &&
 		    may_sweep(worker, &s->inventory))
 			err = sweep(worker, f, &s->inventory, msg);
+	if (!err && may_delete && may_sweep_plaintext(worker))
+		err = sweep_plaintext(worker, f, msg);
 	*has_changed |= worker->has_changed;
 	worker->has_changed = false;
 	return err;

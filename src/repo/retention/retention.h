@@ -55,6 +55,11 @@ struct retention_report {
 	 * one with the newest manifest; or zeros. */
 	uint8_t descendant[STORE_CLUSTER_ID_LEN];
 
+	/* What is not encrypted, although the live timeline is: backups, bases,
+	 * and whether there are objects that no such manifest pins. */
+	size_t plain_backups, plain_bases;
+	bool has_plain_remains;
+
 	/* The timeline's newest complete backup of all tenants,
 	 * if has_backup. */
 	bool has_backup;

@@ -3,7 +3,8 @@
  * The timelines of a cluster other than the one that a retention worker writes.
  *
  * Such a timeline never expires, because a clone cannot tell a rollback from an
- * original that is switched off. Only `tally backup prune` deletes it.
+ * original that is switched off. Only `tally backup prune` deletes it. The
+ * exception is the one that the first key has superseded; see plaintext.h.
  *
  * A *divergent* timeline ("rival" in the API) is one of another branch that has
  * not given way to ours: it began later, or was written after ours began. Two

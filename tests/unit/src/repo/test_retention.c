@@ -355,11 +355,100 @@ END_TEST
 
 START_TEST(an_unreadable_timeline_remains)
 {
-	const struct manifest old = diverge();
+	struct manifest old;
 
+	fix_use_key(FIX_OTHER_SECRET, NULL);
+	old = diverge();
 	fix_use_key(FIX_SECRET, NULL);
 	fix_flush(one);
 	assert_is_retained(one, &old);
+}
+END_TEST
+
+/* --- unencrypted copies */
+
+static struct manifest backup_before_the_key(void)
+{
+	struct manifest m;
+
+	pass_time(1000000000000); /* so that IDs show the time */
+	set_blob("a", "1");
+	m = fix_backup(one);
+	fix_use_key(FIX_SECRET, NULL);
+	return m;
+}
+
+START_TEST(an_unencrypted_backup_expires_only_after_an_encrypted_one)
+{
+	const struct manifest plain = backup_before_the_key();
+
+	fix.limits.backup_max_age_ns = 1;
+	pass_a_day();
+	fix_take(one, (struct snapshot_order){.tenant = "default"});
+	ck_assert_uint_eq(fix_keep(one)->plain_backups, 1);
+	fix_backup(one);
+	ck_assert_uint_eq(fix_keep(one)->plain_backups, 0);
+	ck_assert_uint_eq(count_objects(&plain.timeline), 0);
+	OK(fix_verify());
+}
+END_TEST
+
+START_TEST(an_unencrypted_backup_counts_as_the_first_of_its_day)
+{
+	backup_before_the_key();
+	fix.limits.keep = 2;
+	for (int day = 0; day <= 2; day++) {
+		fix_backup(one);
+		fix_backup(one);
+		ck_assert_uint_eq(fix_keep(one)->plain_backups, day < 2);
+		pass_a_day();
+	}
+}
+END_TEST
+
+START_TEST(the_chunks_of_a_deleted_unencrypted_backup_are_collected)
+{
+	const struct manifest plain = backup_before_the_key();
+
+	OK(manifest_delete(one->repo, &plain, &fix.msg));
+	ck_assert(fix_keep(one)->has_plain_remains);
+	fix_backup(one);
+	ck_assert(!fix_keep(one)->has_plain_remains);
+	ck_assert_uint_eq(count_objects(&plain.timeline), 0);
+}
+END_TEST
+
+START_TEST(the_unencrypted_archive_remains_while_the_window_needs_it)
+{
+	const struct manifest plain = fix_base(one);
+	tally_nsec sealed_ns;
+
+	set_blob("a", "1");
+	fix_flush(one);
+	pass_a_day();
+	fix_use_key(FIX_SECRET, NULL);
+	sealed_ns = fix_base(one).created_ns;
+	fix_set(one, "b", "2");
+	fix_flush(one);
+	fix.limits.archive_max_age_ns = one->f.now_ns - sealed_ns + 1;
+	ck_assert_uint_eq(fix_keep(one)->plain_bases, 1);
+	fix.limits.archive_max_age_ns--;
+	ck_assert_uint_eq(fix_keep(one)->plain_bases, 0);
+	ck_assert_uint_eq(count_objects(&plain.timeline), 0);
+	OK(fix_verify());
+}
+END_TEST
+
+START_TEST(an_unencrypted_timeline_from_before_a_rollback_remains)
+{
+	const struct manifest old = diverge();
+
+	begin_branch();
+	fix.opts.branch = two->repo->opts.branch;
+	fix_use_key(FIX_SECRET, NULL);
+	fix_flush(two);
+	assert_is_retained(two, &old);
+	ck_assert_uint_eq(fix_keep(two)->plain_bases, 1);
 }
 END_TEST
 
@@ -470,6 +559,11 @@ int main(void)
 	    divergent_timelines_never_expire,
 	    a_rollback_to_before_a_new_key_begins_a_timeline,
 	    an_unreadable_timeline_remains,
+	    an_unencrypted_backup_expires_only_after_an_encrypted_one,
+	    an_unencrypted_backup_counts_as_the_first_of_its_day,
+	    the_chunks_of_a_deleted_unencrypted_backup_are_collected,
+	    the_unencrypted_archive_remains_while_the_window_needs_it,
+	    an_unencrypted_timeline_from_before_a_rollback_remains,
 	    the_collector_waits_for_a_writer_until_its_lock_is_stale,
 	    a_writer_waits_for_the_collector_until_its_lock_is_stale,
 	    a_restarted_node_removes_its_own_lock,
