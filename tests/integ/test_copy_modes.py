@@ -2,8 +2,10 @@
 """The CLI applies the umask to new entries, and a copy gains no readers."""
 import itertools
 import os
+import shutil
 
 import pytest
+from tallytest import run
 
 CREATORS = [
     "set NAME v", "setnx NAME v", "bump NAME", "append NAME v", "edit NAME", "mknod NAME fifo",
@@ -131,3 +133,26 @@ def test_a_public_entry_does_not_receive_a_secret(sandbox, tally, mode_of, name,
     assert tally(f"get {copy}").out == "public"
     tally(f"{command} --perm 644")
     assert tally(f"get {copy}").out == "secret"
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("umask", [0o002, 0o077], ids=oct)
+@pytest.mark.parametrize("uid", [0, 1234])
+@pytest.mark.parametrize("source", ["tree", "tree.tar"])
+def test_import_and_export_obey_the_umask_as_tar_does(sandbox, node, source, uid, umask):
+    node.admit_all_users()
+    program = shutil.copy(shutil.which("tally"), sandbox.dir)
+    sandbox.write("tree/sub/file", "v")
+    run("sh", "-ec", "chmod -R a+rwX tree; tar -cf tree.tar -C tree .; chmod 644 tree.tar; "
+        "mkdir -m 777 out", cwd=sandbox.dir)
+    node.tally("import", sandbox.dir / "tree", "shared", on_socket=True)
+    node.tally("mkdir", "--perm", "1777", "public", on_socket=True)
+    # The user cannot make public private, which the source does not need.
+    for command in (["import", source, "shared/own"], ["export", "out/copy", "shared"],
+                    ["import", source, "public"]):
+        run(program, "-s", node.socket, *command, cwd=sandbox.dir, umask=umask, user=uid,
+            group=uid, extra_groups=[])
+    mask = umask if uid else 0
+    for path, mode in ("", 0o777), ("/sub", 0o777), ("/sub/file", 0o666):
+        assert int(node.api.get(f"fs/stat?path=shared/own{path}")["mode"], 8) == mode & ~mask
+        assert os.stat(f"{sandbox.dir}/out/copy{path}").st_mode & 0o7777 == mode & ~mask

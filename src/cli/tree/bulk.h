@@ -48,14 +48,18 @@ int bulk_fetch(struct cli *c, bulk_record_fn on_record, void *arg);
 
 struct loader;
 
+/* Return the bits to clear from the modes of imported or exported files. As in
+ * tar(1), they are those of the umask, except for root. */
+mode_t bulk_umask(void);
+
 /* Reads the input from its start and passes its records to loader_add. */
 typedef int (*loader_source_fn)(struct cli *c, struct loader *l, void *arg);
 
 /* Store everything from source in batches, and report what was stored. If
  * can_reread, source is first run once to validate the input, during which
- * nothing is stored. */
-int loader_run(
-    struct cli *c, loader_source_fn source, void *arg, bool can_reread);
+ * nothing is stored. The bits in mask are cleared from each mode. */
+int loader_run(struct cli *c, loader_source_fn source, void *arg,
+    bool can_reread, mode_t mask);
 /* A dump_record_fn whose arg is the loader. Returns an exit status. */
 int loader_add(const struct dump_record *r, void *arg);
 /* Fail unless the directory that r describes already keeps out those whom r

@@ -47,6 +47,11 @@ enum tally_space bulk_space(const struct cli *c)
 	return c->space ? c->space : TALLY_SPACE_KEYS;
 }
 
+mode_t bulk_umask(void)
+{
+	return geteuid() ? cli_umask() : 0;
+}
+
 char *bulk_directory(const struct cli *c)
 {
 	const char *prefix = c->path;
@@ -289,7 +294,7 @@ int cli_load(struct cli *c)
 		return status;
 	if (fstat(fileno(in.file), &st) == 0 && S_ISREG(st.st_mode))
 		in.start = ftello(in.file);
-	status = loader_run(c, read_input, &in, in.start >= 0);
+	status = loader_run(c, read_input, &in, in.start >= 0, 0);
 	if (!status && in.leases)
 		(void)fprintf(stderr,
 		    "tally: warning: etcd keys with a lease (%" PRIu64

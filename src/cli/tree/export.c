@@ -22,6 +22,7 @@
 
 struct export_job {
 	struct cli *cli;
+	mode_t mask; /* the bits to clear from modes in a directory */
 	const char *path;
 	char *prefix;
 	struct tally_new_file file; /* the archive file, if file.fd is not -1 */
@@ -241,6 +242,8 @@ static int write_header(struct export_job *x, const struct dump_record *r)
 	if (libarchive.write_finish_entry(x->archive) != ARCHIVE_OK)
 		return fail_archive(x, tally_bytes(NULL, 0));
 	describe(x, r);
+	if (x->is_directory)
+		libarchive.entry_set_perm(x->entry, (mode_t)r->mode & ~x->mask);
 	if (is_top(x, r)) {
 		libarchive.entry_set_perm(x->entry, x->top.st_mode & 07777);
 		libarchive.entry_set_uid(x->entry, x->top.st_uid);
@@ -356,12 +359,13 @@ static int make_private(struct export_job *x, bool is_new)
 static int finish_directory(const struct export_job *x)
 {
 	const struct timespec times[] = {{0, UTIME_OMIT}, x->top.st_mtim};
+	const mode_t mask = x->has_top ? x->mask : 0;
 
 	if (x->has_top && utimensat(AT_FDCWD, ".", times, 0))
 		return fail_system(x);
 	if (!geteuid() && chown(".", x->top.st_uid, x->top.st_gid))
 		return fail_system(x);
-	if (chmod(".", x->top.st_mode & 07777))
+	if (chmod(".", x->top.st_mode & 07777 & ~mask))
 		return fail_system(x);
 	return CLI_DONE;
 }
@@ -385,6 +389,7 @@ static int open_directory(struct export_job *x)
 	    (status = check_empty(x)))
 		return status;
 	x->is_directory = true;
+	x->mask = bulk_umask();
 	x->archive = libarchive.write_disk_new();
 	tally_assert(x->archive);
 	(void)libarchive.write_disk_set_options(x->archive,

@@ -371,8 +371,8 @@ int cli_import(struct cli *c)
 		im.top = tally_format("%s/.", im.path);
 	tally_buf_init(&im.key, SIZE_MAX);
 	tally_buf_init(&im.value, TALLY_VALUE_HARD_MAX);
-	status = loader_run(
-	    c, read_members, &im, im.is_directory || S_ISREG(st.st_mode));
+	status = loader_run(c, read_members, &im,
+	    im.is_directory || S_ISREG(st.st_mode), bulk_umask());
 	if (!status && !c->given[CLI_JSON])
 		(void)fprintf(stderr, "tally: imported %s into /%s/%s\n",
 		    im.path ? im.path : "standard input",

@@ -22,6 +22,7 @@ enum {
 struct loader {
 	struct cli *cli;
 	bool is_checking;
+	mode_t mask;                   /* the bits to clear from each mode */
 	struct bulk_progress progress; /* its entries have been stored */
 	uint64_t expired;
 	uint64_t in_doubt; /* entries of a batch whose outcome is unknown */
@@ -264,8 +265,10 @@ int loader_check_private(
 }
 
 /* The top directory is stored before its contents, which it may protect. The
- * caller may be allowed to fill a directory, but not to change it. */
-static int store_top(struct loader *l, const struct dump_record *r)
+ * caller may be allowed to fill a directory, but not to change it. It must
+ * then be as private as the source, whatever the mask is. */
+static int store_top(struct loader *l, const struct dump_record *r,
+    const struct dump_record *source)
 {
 	const size_t at = l->tops.len;
 	struct tally_errmsg why;
@@ -289,7 +292,8 @@ static int store_top(struct loader *l, const struct dump_record *r)
 		return bulk_fail(
 		    l->cli, r->key, err, failure_text(l->cli, err));
 	}
-	status = loader_check_private(l->cli, r, "cannot be changed by you");
+	status =
+	    loader_check_private(l->cli, source, "cannot be changed by you");
 	if (!status && r->xattrs.len)
 		(void)fputs(
 		    "tally: warning: the extended attributes of the top directory were not stored, "
@@ -321,13 +325,15 @@ int loader_add(const struct dump_record *r, void *arg)
 		    "the entry has too many extended attributes to be loaded");
 	if (l->is_checking)
 		return CLI_DONE;
+	if (r->kind != TALLY_KIND_SYMLINK)
+		entry.mode &= ~(uint64_t)l->mask;
 	if (l->begun_space != r->space) {
 		l->begun_space = r->space;
 		if (r->kind == TALLY_KIND_DIR)
-			return store_top(l, r);
+			return store_top(l, &entry, r);
 	}
 	if (!r->key.len)
-		return store_top(l, r);
+		return store_top(l, &entry, r);
 	l->is_skipping = r->expires_at_ms && r->expires_at_ms <= now_ms;
 	l->expired += l->is_skipping;
 	if (l->is_skipping)
@@ -445,10 +451,10 @@ static void report(struct loader *l, int status)
 	}
 }
 
-int loader_run(
-    struct cli *c, loader_source_fn source, void *arg, bool can_reread)
+int loader_run(struct cli *c, loader_source_fn source, void *arg,
+    bool can_reread, mode_t mask)
 {
-	struct loader l = {.cli = c, .is_checking = true};
+	struct loader l = {.cli = c, .is_checking = true, .mask = mask};
 	int status = can_reread ? source(c, &l, arg) : CLI_DONE;
 
 	tally_buf_init(&l.batch, DUMP_RECORD_MAX);
