@@ -24,6 +24,7 @@ dist_check_SCRIPTS += \
 	tests/integ/test_api_fuzz.py \
 	tests/integ/append.sh \
 	tests/integ/apply.sh \
+	tests/integ/test_apply_owners.py \
 	tests/integ/archive.sh \
 	tests/integ/archive_cluster.sh \
 	tests/integ/archive_health.sh \

@@ -197,20 +197,37 @@ static bool is_omitted(const struct dump *d, const struct entry *e)
 	       (!d->path.len || d->path.len > d->prefix.len);
 }
 
+/* For a file, this agrees with is_changed_in_place in undo_tree.c. */
+static bool is_fixed(const struct dump *d, const struct entry *e)
+{
+	const struct request *r = d->transfer.request;
+	const struct cmd_caller *caller = &r->client.caller;
+	const bool is_foreign =
+	    request_checks_modes(r) && e->uid != caller->uid;
+	struct tally_attr attr;
+
+	if (e->kind == TALLY_KIND_DIR)
+		return is_foreign ||
+		       !tally_bytes_starts(d->path, caller->prefix);
+	if (!is_foreign)
+		return false;
+	if (e->kind != TALLY_KIND_FILE || e->links)
+		return true;
+	entry_attr(e, &attr);
+	return query_check_mode(caller, &attr, QUERY_WRITE) != 0;
+}
+
 /* Send an entry of a base, in which a blob has its chunks instead of data. */
 static int put_base_entry(
     struct dump *d, const struct entry *e, struct dump_record *record)
 {
 	struct request *r = d->transfer.request;
-	const struct cmd_caller *caller = &r->client.caller;
 	struct blob_list list = {0};
 	const int err = e->is_blob ? blob_list_decode(e->value, &list) : 0;
 
 	record->chunks =
 	    tally_bytes(list.hashes, (size_t)list.n * BLOB_HASH_LEN);
-	if (e->kind == TALLY_KIND_DIR &&
-	    (!tally_bytes_starts(d->path, caller->prefix) ||
-		(request_checks_modes(r) && e->uid != caller->uid)))
+	if (is_fixed(d, e))
 		record->has |= DUMP_IS_FIXED;
 	if (d->omits_values)
 		record->value.len = 0;
@@ -422,7 +439,8 @@ static void put_base_header(struct request *r, uint64_t revision)
 		.revision = revision,
 		.size = r->space == TALLY_SPACE_BLOBS ? conf->max_blob_size
 						      : conf->max_value_size,
-		.has = DUMP_HAS_OWNER,
+		.has = DUMP_HAS_OWNER |
+		       (request_checks_modes(r) ? DUMP_IS_FIXED : 0),
 		.uid = c->uid,
 		.gid = c->gid},
 	    &r->out);

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/json_reader.h"
 #include "base/mem.h"
 #include "cli/backup/restore.h"
 #include "diff/pair.h"
@@ -26,6 +27,9 @@ struct run {
 	bool deletes;       /* there is no directory */
 	size_t local_count; /* the first nodes, which are sorted */
 	uint64_t size_max;  /* of a file */
+	uint32_t uid, gid;  /* of the caller */
+	bool checks_modes;  /* the caller is subject to file modes */
+	struct entry above; /* the deepest existing entry above the prefix */
 	uint64_t counts[UNDO_REMOVE + 1];
 	bool is_batched; /* see apply_batches.c */
 	struct apply_batches batches;
@@ -95,8 +99,9 @@ static int on_record(
 	(void)text;
 	if (d->type == DUMP_HEADER) {
 		r->size_max = d->size;
-		a->uid = (uint32_t)d->uid;
-		a->gid = (uint32_t)d->gid;
+		r->uid = (uint32_t)d->uid;
+		r->gid = (uint32_t)d->gid;
+		r->checks_modes = d->has & DUMP_IS_FIXED;
 	} else if (d->type == DUMP_ENTRY) {
 		add_stored(r, d);
 	} else if (d->value.len && d->value.len < sizeof(a->digest)) {
@@ -112,7 +117,7 @@ static int settle_directory(const struct apply *a, struct apply_node *n)
 
 	if (!n->stored.kind && n->has_stored_entries && n->has_children) {
 		n->stored = implicit;
-		n->is_same = true;
+		n->is_same = n->is_implicit = true;
 	}
 	if (!n->is_same)
 		return CLI_DONE;
@@ -176,6 +181,112 @@ static int compare(struct run *r)
 	return status;
 }
 
+/* --- Owners
+ *
+ * The daemon decides them, in fsm/undo/undo_tree.c or, for the cache, as for
+ * any write. These functions apply the same rules for the preview. */
+
+/* Set r->above. */
+static int find_above(struct run *r)
+{
+	struct cli *c = r->apply.cli;
+	struct tally_bytes path = tally_bytes_str(r->apply.nodes->key);
+	int err;
+
+	do {
+		path.len = tally_path_parent(path);
+		cli_begin(c, "fs_stat");
+		cli_put_space(c, r->apply.space);
+		call_put(&c->call, "path", path);
+		cli_wait_begin(c);
+		err = cli_request(c, NULL);
+	} while (err == TALLY_ENOTFOUND && path.len);
+	if (err)
+		return cli_fail(c, c->name, err, c->response.error.text);
+	if (cli_field_is(cli_json(c), "type", "dir"))
+		r->above.kind = TALLY_KIND_DIR;
+	r->above.mode =
+	    (uint32_t)strtoul(cli_field(cli_json(c), "mode"), NULL, 8);
+	r->above.gid = (uint32_t)json_get_u64(cli_json(c), "gid");
+	return CLI_DONE;
+}
+
+/* Return the entry that n becomes. Its owner must have been settled. */
+static struct entry outcome_of(const struct apply_node *n)
+{
+	struct entry e = n->local;
+
+	e.mode |= n->inherits_setgid ? S_ISGID : 0;
+	return e;
+}
+
+/* Return the entry from which a new one at n may inherit its group. */
+static struct entry find_parent(const struct run *r, const struct apply_node *n)
+{
+	const struct apply *a = &r->apply;
+	struct tally_bytes key = tally_bytes_str(n->key);
+
+	while (n != a->nodes) {
+		key.len = tally_path_parent(key);
+		n = bsearch(
+		    &key, a->nodes, a->count, sizeof(*n), on_compare_key);
+		tally_assert(n);
+		/* In the cache, a directory is stored before its entries. In
+		 * one revision, they see only the state before it. */
+		if (a->space == TALLY_SPACE_CACHE)
+			return outcome_of(n);
+		if (n->stored.kind)
+			return n->stored;
+	}
+	return r->above;
+}
+
+static bool retains_owner(const struct run *r, const struct apply_node *n)
+{
+	if (!apply_differs(&r->apply, n))
+		return true;
+	if (n->stored.kind != n->local.kind || n->is_implicit)
+		return false;
+	if (n->local.kind == TALLY_KIND_DIR)
+		return true;
+	if (r->apply.space == TALLY_SPACE_CACHE)
+		return n->local.kind == TALLY_KIND_FILE;
+	if (!r->checks_modes || n->stored.uid == r->uid)
+		return true;
+	/* Another user's file is replaced, unless a write suffices. */
+	return !n->is_fixed && n->stored.mode == n->local.mode;
+}
+
+static void settle_owner(const struct run *r, struct apply_node *n)
+{
+	struct entry dir;
+
+	if (retains_owner(r, n)) {
+		n->local.uid = n->stored.uid;
+		n->local.gid = n->stored.gid;
+		return;
+	}
+	n->local.uid = r->uid;
+	n->local.gid = r->gid;
+	dir = find_parent(r, n);
+	if (dir.kind != TALLY_KIND_DIR || !(dir.mode & S_ISGID))
+		return;
+	n->local.gid = dir.gid;
+	n->inherits_setgid = n->local.kind == TALLY_KIND_DIR;
+}
+
+static int settle_owners(struct run *r)
+{
+	struct apply *a = &r->apply;
+	const int status =
+	    retains_owner(r, a->nodes) ? CLI_DONE : find_above(r);
+
+	for (size_t i = 0; !status && i < a->count; i++)
+		if (a->nodes[i].local.kind)
+			settle_owner(r, &a->nodes[i]);
+	return status;
+}
+
 /* --- Output */
 
 static int make_patch(
@@ -186,7 +297,7 @@ static int make_patch(
 	    .has_old = n->stored.kind,
 	    .has_new = n->local.kind,
 	    .old = n->stored,
-	    .new = n->local};
+	    .new = outcome_of(n)};
 	struct tally_buf value = tally_buf(TALLY_VALUE_HARD_MAX);
 	int status = CLI_DONE;
 
@@ -195,8 +306,6 @@ static int make_patch(
 	if (n->is_same || !p.new.is_blob)
 		p.new.value =
 		    value.len ? tally_buf_bytes(&value) : tally_bytes_str("");
-	p.new.uid = p.has_old ? p.old.uid : a->uid;
-	p.new.gid = p.has_old ? p.old.gid : a->gid;
 	if (!status)
 		pair_patch(&p, out);
 	tally_buf_fini(&value);
@@ -383,6 +492,8 @@ static int prepare(struct run *r)
 	if (status || (status = compare(r)) ||
 	    (!r->deletes && (status = check_not_empty(a))))
 		return status;
+	if (!c->given[CLI_NAME_STATUS] && (status = settle_owners(r)))
+		return status;
 	json_array(&r->json, "changes");
 	for (size_t i = 0; !status && i < a->count; i++)
 		if (apply_differs(a, &a->nodes[i]))
@@ -453,9 +564,7 @@ static int start(struct cli *c, bool deletes)
 
 	if (!*c->path)
 		return cli_misuse(c, c->cmd->name,
-		    "PREFIX is empty; name a directory below the top");
-	if (c->given[CLI_CHECK] && !*c->given[CLI_CHECK])
-		return cli_misuse(c, "--check", "the command is empty");
+		    "name a directory below the top of the store");
 	if (c->given[CLI_LINKS] &&
 	    op_choice("follow|keep", tally_bytes_str(c->given[CLI_LINKS])) < 0)
 		return cli_misuse(c, "--links", "expected follow or keep");

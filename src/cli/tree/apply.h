@@ -17,8 +17,10 @@ struct apply_node {
 	 * file is the hashes of its chunks, and its size is in blob_size. A
 	 * stored value is retained only if it differs. */
 	struct entry local, stored;
-	bool is_same;            /* in type and contents */
-	bool is_fixed;           /* see DUMP_IS_FIXED */
+	bool is_same;     /* in type and contents */
+	bool is_fixed;    /* see DUMP_IS_FIXED */
+	bool is_implicit; /* stored stands for a directory without a record */
+	bool inherits_setgid;    /* as a new directory in a set-group-ID one */
 	bool has_children;       /* locally */
 	bool has_stored_entries; /* below it */
 	/* The length of the key of the nearest link at or above it that is
@@ -30,7 +32,6 @@ struct apply {
 	struct cli *cli;
 	enum tally_space space;
 	char *prefix;       /* with a final slash */
-	uint32_t uid, gid;  /* of new entries; others retain their owners */
 	char digest[65];    /* of the prefix when it was compared */
 	bool lacks_history; /* as a warning has said */
 

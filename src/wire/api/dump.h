@@ -34,7 +34,9 @@ enum dump_has {
 	DUMP_HAS_ATIME = 1 << 4,
 	DUMP_HAS_OWNER = DUMP_HAS_UID | DUMP_HAS_GID,
 	/* In a base: the client may not change the attributes of this
-	   directory. */
+	 * directory, or can change this other entry only by replacing it. In
+	 * the header, it may not change the mode of any entry of another user.
+	 */
 	DUMP_IS_FIXED = 1 << 5,
 };
 
