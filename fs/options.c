@@ -141,6 +141,12 @@ static int options_other(
 		o->done = true;
 		return 0;
 	case FUSE_OPT_KEY_NONOPT:
+		if (!*arg) {
+			(void)fputs(
+			    "tallyfs: the SOURCE or the MOUNTPOINT is empty\n",
+			    stderr);
+			return -1;
+		}
 		o->words++;
 		if (o->words == 1)
 			o->source = tally_strdup(arg);

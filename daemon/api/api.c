@@ -150,6 +150,15 @@ static int admit_client(struct request *r)
 	return err ? err : header_err;
 }
 
+/* Our own clients name the root with an empty prefix or path, as every release
+ * of the daemon accepts. Unlike curl, a browser or an HTTP library, they send
+ * no User-Agent. If a proxy adds one, they still name their cluster. */
+static bool is_own_client(const struct request *r)
+{
+	return !http_req_header(r->http, "user-agent").p ||
+	       http_req_header(r->http, "x-tally-cluster").p;
+}
+
 static int decode_arguments(struct request *r, const struct op_capture *capture)
 {
 	static const enum tally_space spaces[] = {TALLY_SPACE_KEYS,
@@ -160,6 +169,7 @@ static int decode_arguments(struct request *r, const struct op_capture *capture)
 	    .query = http_req_query(r->http),
 	    .body = http_req_body(r->http),
 	    .is_raw = r->headers.sends_raw,
+	    .has_empty_root = is_own_client(r),
 	    .value_max = r->host->opts.conf->max_value_size};
 	int err = args_decode(&in, &r->arena, &r->args, &r->msg);
 

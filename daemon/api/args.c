@@ -105,6 +105,22 @@ static int refuse_value(struct decoder *d, struct slot s, const char *what)
 	return must_be(d, s, what);
 }
 
+static int refuse_empty(struct decoder *d, struct slot s)
+{
+	const struct op_arg *arg = s.arg;
+	const char *advice = "give a value, or omit it";
+
+	if (arg->flags & ARG_ROOT_OK)
+		advice = "write \"/\" for the root";
+	else if (arg->flags & ARG_REQUIRED)
+		advice = "give a value";
+	else if (arg->flags & ARG_PREFIX)
+		advice = "omit it to select everything";
+	d->out->has_bad_value = true;
+	return tally_fail(
+	    d->msg, TALLY_EINVAL, "\"%s\" is empty; %s", arg->name, advice);
+}
+
 /* --- Scalars, from their text */
 
 static int check_bounds(
@@ -125,6 +141,10 @@ static int check_string(struct decoder *d, struct slot s, struct tally_bytes v)
 {
 	const struct op_arg *arg = s.arg;
 
+	/* An empty target depends on other arguments; see check_empty_target.
+	 */
+	if (!v.len && !op_arg_may_be_empty(arg) && !(arg->flags & ARG_TARGET))
+		return refuse_empty(d, s);
 	if (arg->type == ARG_VALUE && v.len > d->in->value_max)
 		return tally_fail(d->msg, TALLY_ETOOBIG,
 		    "value too large: \"%s\" has %zu bytes, and max_value_size is %zu; store it as a blob",
@@ -255,6 +275,21 @@ static bool is_relative(const struct decoder *d, const struct op_arg *arg)
 	return arg->flags & ARG_TARGET && d->out->common.at;
 }
 
+static bool is_empty_target(struct slot s)
+{
+	return s.arg->flags & ARG_TARGET &&
+	       !((const struct tally_bytes *)slot_value(s))->len;
+}
+
+static int check_empty_target(struct decoder *d, struct slot s)
+{
+	if (is_relative(d, s.arg))
+		return 0;
+	if (d->in->has_empty_root && s.arg->flags & (ARG_ROOT_OK | ARG_PREFIX))
+		return 0;
+	return refuse_empty(d, s);
+}
+
 static int refuse_long_path(struct decoder *d, struct slot s)
 {
 	return tally_fail(d->msg, TALLY_ENAMETOOLONG,
@@ -264,17 +299,20 @@ static int refuse_long_path(struct decoder *d, struct slot s)
 
 static int check_path(struct decoder *d, struct slot s)
 {
-	const struct tally_bytes *path = slot_value(s);
+	struct tally_bytes *path = slot_value(s);
 	int err;
 
-	if (!path->len && (s.arg->flags & ARG_ROOT_OK || is_relative(d, s.arg)))
+	if (s.arg->flags & ARG_ROOT_OK &&
+	    tally_bytes_eq(*path, tally_bytes_str("/")))
+		*path = tally_bytes_str("");
+	if (!path->len)
 		return 0;
 	err = tally_path_check(*path);
 	if (err && args_has_parent_component(*path))
 		d->out->has_traversal = true;
 	if (err == TALLY_ENAMETOOLONG)
 		return refuse_long_path(d, s);
-	if (err && path->len && *path->p == '/')
+	if (err && *path->p == '/')
 		return refuse_value(d, s,
 		    "a relative path: in JSON, write \"a\" for /keys/a; "
 		    "the cache and blobs have their own routes and control files, such as ctl/cache/cas");
@@ -307,7 +345,7 @@ static int check_path_beginning(struct tally_bytes prefix)
 static int check_prefix(struct decoder *d, struct slot s)
 {
 	const struct tally_bytes *prefix = slot_value(s);
-	const int err = prefix->len ? check_path_beginning(*prefix) : 0;
+	const int err = check_path_beginning(*prefix);
 
 	if (!err)
 		return 0;
@@ -361,6 +399,8 @@ static int check_object(struct decoder *d, const struct object *o)
 			err = tally_fail(d->msg, TALLY_EINVAL,
 			    "arguments \"%s\" and \"%s\" conflict; give only one",
 			    s.arg->name, alternative->name);
+		else if (*slot_has(s) && is_empty_target(s))
+			err = check_empty_target(d, s);
 		else if (*slot_has(s) && s.arg->type == ARG_PATH)
 			err = check_path(d, s);
 		else if (*slot_has(s) && s.arg->flags & ARG_PREFIX)

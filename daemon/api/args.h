@@ -16,8 +16,9 @@ struct args_input {
 	struct op_capture capture;
 	struct tally_bytes query; /* still percent-encoded */
 	struct tally_bytes body;
-	bool is_raw;      /* Content-Type is application/octet-stream */
-	size_t value_max; /* bytes in an ARG_VALUE */
+	bool is_raw;         /* Content-Type is application/octet-stream */
+	size_t value_max;    /* bytes in an ARG_VALUE */
+	bool has_empty_root; /* an empty prefix or path may name the root */
 };
 
 struct args {

@@ -347,6 +347,9 @@ static const char *conf_lookup(
 		    (in->file.value[id] || in->flags.value[id]))
 			return NULL;
 		env = getenv(conf_fields[id].env);
+		/* As unset, this one would admit every client. */
+		if (id == CONF_LISTEN_ALLOW)
+			return env;
 		return env && *env ? env : NULL;
 	case CONF_FROM_FLAG:
 		return in->flags.value[id];

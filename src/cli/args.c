@@ -664,6 +664,31 @@ static int args_bind(struct cli *c, struct tally_errmsg *msg)
 	return err;
 }
 
+/* Return true if operand i may be the top of the store. */
+static bool args_may_be_top(const struct cli *c, unsigned i)
+{
+	if (!args_is_name(c, i) || c->cmd->run == cli_apply)
+		return false;
+	return c->cmd->run == cli_restore || strstr(c->cmd->operands, "PREFIX");
+}
+
+/* An unset variable must not pass for an omitted operand. */
+static int args_check_empty(const struct cli *c, struct tally_errmsg *msg)
+{
+	for (unsigned i = 0; i < c->n_args; i++) {
+		const bool is_value = c->cmd->run == cli_config && i == 1;
+
+		if (*c->args[i] || is_value)
+			continue;
+		return tally_fail(msg, TALLY_EINVAL,
+		    "operand %u is empty; expected %s%s", i + 1,
+		    c->cmd->operands,
+		    args_may_be_top(c, i) ? "; write / for the top of the store"
+					  : "");
+	}
+	return 0;
+}
+
 /* Check the operands of a command that has its own syntax. */
 static int args_check(struct cli *c, struct tally_errmsg *msg)
 {
@@ -673,6 +698,8 @@ static int args_check(struct cli *c, struct tally_errmsg *msg)
 	if (c->n_args < c->cmd->min_args)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "an operand is missing; expected %s", c->cmd->operands);
+	if (args_check_empty(c, msg))
+		return TALLY_EINVAL;
 	if (!kinds[at])
 		return 0;
 	return cli_take_name(c, at < c->n_args ? c->args[at] : "", msg);

@@ -462,8 +462,7 @@ static int call_take_name(struct call *call, const struct op_arg *arg,
 		    "the names are in /%s and /%s, but must be in one namespace; "
 		    "use `tally cp` to copy between them",
 		    tally_space_name(call->space), tally_space_name(space));
-	if (word.len && !path.len && arg->type == ARG_PATH &&
-	    !(arg->flags & ARG_ROOT_OK))
+	if (!path.len && arg->type == ARG_PATH && !(arg->flags & ARG_ROOT_OK))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "'%.*s' is a directory; name an entry in it", QUOTED(word));
 	if (flags & OP_ALL_SPACES && !(flags & OP_SPACE) &&
@@ -473,7 +472,7 @@ static int call_take_name(struct call *call, const struct op_arg *arg,
 		    path.len ? tally_name_prefix(TALLY_SPACE_KEYS, path) : "/",
 		    QUOTED(path));
 	/* These operations refuse an empty path, as from an unset variable. */
-	if (word.len && !path.len && arg->type == ARG_BYTES &&
+	if (!path.len && arg->type == ARG_BYTES &&
 	    strcmp(arg->name, "path") == 0)
 		path = tally_bytes_str("/");
 	call->space = space ? space : call->space;
@@ -500,6 +499,21 @@ static const char *call_choices(const struct op_arg *arg)
 	return arg->flags & ARG_POSITIONAL ? arg->choices : NULL;
 }
 
+static int call_refuse_empty(
+    const struct call *call, const struct op_arg *arg, struct tally_errmsg *msg)
+{
+	const char *advice = "give a value, or omit it";
+	char name[CALL_NAME_MAX];
+
+	if (call_is_name(call->op, arg) &&
+	    (arg->type == ARG_BYTES || arg->flags & ARG_ROOT_OK))
+		advice = "write / for the top of the store";
+	else if (call_is_required(call, arg))
+		advice = "give a value";
+	return tally_fail(msg, TALLY_EINVAL, "%s is empty; %s",
+	    call_arg_name(arg, name), advice);
+}
+
 /* Store one word. Paths, lengths, and the choices and bounds of options are
  * left for the daemon to check. */
 static int call_take(struct call *call, const struct op_arg *arg,
@@ -517,6 +531,8 @@ static int call_take(struct call *call, const struct op_arg *arg,
 	if (alternative)
 		return tally_fail(msg, TALLY_EINVAL, "%s conflicts with %s",
 		    name, call_arg_name(alternative, buf));
+	if (!word.len && !op_arg_may_be_empty(arg))
+		return call_refuse_empty(call, arg, msg);
 	/* Otherwise the mode would be ignored for an existing entry. */
 	if (strcmp(arg->name, "perm") == 0)
 		call_put_text(call, "strict_perm", "true");

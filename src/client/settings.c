@@ -218,9 +218,16 @@ static int parse_line(struct conf_file *f, char *line, struct tally_errmsg *msg)
 		if (strcmp(name, variable_names[id]) != 0)
 			continue;
 		err = parse_value(equals + 1, &f->values[id], msg);
-		if (!err && f->values[id])
-			err = check_value(id, f->values[id], msg);
-		return err;
+		if (err)
+			return err;
+		if (f->values[id])
+			return check_value(id, f->values[id], msg);
+		/* The system's CAs select no other cluster, tenant or rights.
+		 */
+		if (id == VAR_CA)
+			return 0;
+		return tally_fail(msg, TALLY_EINVAL,
+		    "%s is empty; give a value, or remove the line", name);
 	}
 	return tally_fail(msg, TALLY_EINVAL,
 	    "unknown variable; expected TALLY_URL, TALLY_SOCKET, TALLY_KEY, TALLY_CA or TALLY_TENANT");
@@ -314,14 +321,36 @@ static int take_from_file(struct tally_settings *s, const struct conf_file *f,
 	s->file = tally_strdup(f->path);
 	set_default(&s->ca_file, f->values[VAR_CA]);
 	set_tenant(s, f->values[VAR_TENANT]);
-	if (!takes_key)
-		return 0;
-	/* A script has failed to name its key, which may have fewer rights. */
-	if (secure_getenv("TALLY_KEY"))
+	if (takes_key)
+		s->key_file = tally_strdup(f->values[VAR_KEY]);
+	return 0;
+}
+
+/* A script that has failed to name its cluster must not reach the default. */
+static int take_addresses(struct tally_settings *s, struct tally_errmsg *msg)
+{
+	for (enum variable id = VAR_URL; !s->source && id <= VAR_SOCKET; id++) {
+		const char *value = secure_getenv(variable_names[id]);
+
+		if (value && !*value)
+			return tally_fail(msg, TALLY_EINVAL,
+			    "%s is empty; give an address, or unset it",
+			    variable_names[id]);
+		set_default(&s->source, value);
+	}
+	return 0;
+}
+
+/* The defaults may be another tenant, and more rights. */
+static int check_not_empty(
+    const struct tally_settings *s, struct tally_errmsg *msg)
+{
+	if (s->tenant && !*s->tenant)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "TALLY_KEY is empty; name a key file, or unset it to use the API key in %s",
-		    f->path);
-	s->key_file = tally_strdup(f->values[VAR_KEY]);
+		    "the tenant or TALLY_TENANT is empty; name a tenant, such as default, or omit it");
+	if (s->key_file && !*s->key_file)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "the key option or TALLY_KEY is empty; name a key file, or omit it");
 	return 0;
 }
 
@@ -339,8 +368,8 @@ static int combine(struct tally_settings *s, const struct conf_file *f,
 		if (job_names[id])
 			job.values[id] = env_value(job_names[id]);
 	set_default(&s->source, given->source);
-	set_default(&s->source, env_value("TALLY_URL"));
-	set_default(&s->source, env_value("TALLY_SOCKET"));
+	if (take_addresses(s, msg))
+		return TALLY_EINVAL;
 	set_default(&s->source, job.values[VAR_URL]);
 	set_default(&s->source, f->values[VAR_URL]);
 	set_default(&s->source, f->values[VAR_SOCKET]);
@@ -356,9 +385,9 @@ static int combine(struct tally_settings *s, const struct conf_file *f,
 	set_default(&s->ca_file, env_value("TALLY_CA"));
 	if (is_fixed && overlap != OVERLAP_ALL)
 		return take_from_file(s, f, overlap, wants_key, msg);
-	set_tenant(s, env_value("TALLY_TENANT"));
+	set_tenant(s, secure_getenv("TALLY_TENANT"));
 	if (wants_key)
-		set_default(&s->key_file, env_value("TALLY_KEY"));
+		set_default(&s->key_file, secure_getenv("TALLY_KEY"));
 	return take_from_file(s, f, overlap, wants_key, msg);
 }
 
@@ -371,6 +400,8 @@ int tally_settings_init(struct tally_settings *out,
 	*out = (struct tally_settings){0};
 	if (!err)
 		err = combine(out, &f, given, flags, msg);
+	if (!err)
+		err = check_not_empty(out, msg);
 	if (err)
 		tally_settings_fini(out);
 	free(f.path);

@@ -189,6 +189,18 @@ test_options_are_those_of_the_command_line() {
 	fails_with EINVAL ../backups/new 'hourly -t shop' 'unknown option -t'
 }
 
+test_an_empty_word_selects_nothing() {
+	administer
+	fails_with EINVAL history "''" 'PATH is empty; write /'
+	fails_with EINVAL revert "--since 1h --yes ''" 'PATH is empty; write /'
+	for line in "web --prefix ''" '{"key_name":"web","allow":[]}'; do
+		expect_status 1 ctl key/create "$line"
+		expect_match 'is empty' "$c/last_error"
+	done
+	fails_with EINVAL revert '{"path":"","since":"1h","yes":true}'
+	expect_status 0 ctl history /
+}
+
 test_durations_have_units() {
 	echo 'w v --ttl 30d' >"$c/setnx"
 	ttl=$(getfattr --absolute-names --only-values -n user.tally.ttl "$k/w")

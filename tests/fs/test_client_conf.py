@@ -53,7 +53,7 @@ def bad_line(line, error):
 CASES = {
     "host": Case("host"),
     "syntax": Case("host", host="# a\r\n\r\n; b\n export\tTALLY_URL=\"{url}\" # c\r\n"
-                   "TALLY_TENANT=x\nTALLY_TENANT= # d\n"
+                   "TALLY_CA=/x\nTALLY_CA= # d\n"
                    "TALLY_KEY = '{dir}/a $b#.key'\r\nTALLY_CA={ca}"),
     "unknown variable": bad_line("TALLY_ULR=x", "unknown variable"),
     "pasted key": bad_line("{secret}", "NAME=VALUE"),
@@ -107,6 +107,13 @@ CASES = {
     "key option": Case("own", env={"TALLY_KEY": "/absent"}, options={"key_file": "../own.key"}),
     "empty key variable": Case(error="key file", env={"TALLY_KEY": ""}),
     "empty key option": Case(error="key.?file", options={"key_file": ""}),
+    "empty key on a socket": Case(error="key file", env={"TALLY_KEY": "", "TALLY_SOCKET": "{socket}"}),
+    "empty tenant option": Case(error="tenant", options={"tenant": ""}),
+    **{f"empty {name}": Case(error=f"{name} is empty", env={name: ""})
+       for name in ("TALLY_URL", "TALLY_SOCKET", "TALLY_TENANT")},
+    **{f"empty line for {name}": bad_line(f"{name}= # a", f"{name} is empty")
+       for name in ("TALLY_URL", "TALLY_SOCKET", "TALLY_KEY", "TALLY_TENANT")},
+    "unused empty variable": Case("host", options={"source": "{url}"}, env={"TALLY_URL": ""}),
     "CA variable": Case("host", host=HOST + "TALLY_CA=/absent", env={"TALLY_CA": "{ca}"}),
     "tenant": Case("shop", host=SHOP),
     "tenant variable": Case("own", host=SHOP, env={"TALLY_TENANT": "own"}),

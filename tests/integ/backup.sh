@@ -85,7 +85,7 @@ restore_to() {
 check_restore() {
 	old_revision=$(status_of .revision)
 	old_hash=$(status_of .state_hash)
-	tally ls -r '' --limit 100000 >"$work/old"
+	tally ls -r / --limit 100000 >"$work/old"
 	tally get slot/0/1 >"$work/old-value" || :
 	stop_daemon
 	# For a service that is not root. root_links.sh covers a root that may not mount.
@@ -99,7 +99,7 @@ check_restore() {
 	restore_to r "$work/copy"
 	start_daemon "$work/r"
 	[ "$(status_of .state_hash)" = "$old_hash" ] || fail "restored state hash differs"
-	tally ls -r '' --limit 100000 | cmp - "$work/old" ||
+	tally ls -r / --limit 100000 | cmp - "$work/old" ||
 		fail "restored keys differ"
 	tally get slot/0/1 >"$work/new-value" || :
 	cmp "$work/new-value" "$work/old-value" || fail "restored value differs"

@@ -95,7 +95,7 @@ test_filters() {
 	expect_equal "$(tally key list | grep -c 'till\|other')" 1
 	stop_restored
 	start_restored --from "$last" --prefix app/
-	expect_equal "$(tally ls -r '' | xargs)" 'app/a app/b'
+	expect_equal "$(tally ls -r / | xargs)" 'app/a app/b'
 	tally blob get app/large | cmp - "$work/large"
 	expect_status 1 tally blob get small
 	stop_restored

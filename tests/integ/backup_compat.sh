@@ -18,7 +18,7 @@ query() {
 
 check_values() {
 	prints "$(printf '%s\n' app/config binary 'café/a b' counter empty \
-		etc/hosts etc/link new/a/b ttl/long)" tally ls -r ''
+		etc/hosts etc/link new/a/b ttl/long)" tally ls -r /
 	prints port=8080 tally get app/config
 	prints utf8 tally get 'café/a b'
 	prints 41 tally get counter

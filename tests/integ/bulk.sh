@@ -229,7 +229,7 @@ test_top_directory_is_preserved() {
 	refused 1 'has other entries, and would expose' tally -t top import "$private"
 	tally -t top4 import "$private"
 	tally -t top4 dump | tally -t top5 load
-	[ "$(top_of top5 '')" = "0750 $owner" ] || fail "the namespace is exposed"
+	[ "$(top_of top5 /)" = "0750 $owner" ] || fail "the namespace is exposed"
 
 	# A key can create the directory of its prefix, but not change it.
 	(umask 077 && tally -t top key create --prefix own/ own >"$work/own.key")

@@ -257,7 +257,7 @@ test_backups_can_be_named_as_points() {
 
 test_an_empty_filter_reverts_nothing() {
 	tally set web/k v
-	refused 2 'path.*empty' tally revert '' --since 1h --yes
+	refused 2 'PATH is empty' tally revert '' --since 1h --yes
 	refused 2 'author.*empty' tally revert web --author '' --yes
 	prints v tally get web/k
 }

@@ -47,7 +47,7 @@ test_the_key_determines_the_tenant() {
 }
 
 names() {
-	with_key "$1" expect_http 200 "$api/fs/list?path="
+	with_key "$1" expect_http 200 "$api/fs/list"
 	jq -r '.entries[].name' "$work/out" | tr '\n' ' '
 }
 
@@ -59,7 +59,7 @@ test_a_prefix_limits_reads_and_listings() {
 	# The prefix's directory and its ancestors are visible, but not their siblings.
 	with_key "$app" expect_http 200 "$api/fs/list?path=app"
 	with_key "$app" expect_http 200 "$api/fs/stat?path=app"
-	with_key "$app" expect_http 200 "$api/fs/stat?path="
+	with_key "$app" expect_http 200 "$api/fs/stat"
 	with_key "$app" expect_http 410 "$api/lock/wait?session=1"
 	with_key "$app" expect_http 403 "$api/fs/stat?path=other"
 	with_key "$app" expect_http 403 "$api/fs/stat?path=ap"
@@ -75,7 +75,7 @@ test_a_prefix_limits_reads_and_listings() {
 	with_key "$one" expect_http 200 "$api/fs/list?values_max=9"
 	[ "$(jq -c '[.entries[].data]' "$work/out")" = '[null]' ] ||
 		fail "a value at an ancestor path is visible: $(cat "$work/out")"
-	for args in "get?key=other/k" "iterate/prefix?prefix=" "iterate/prefix" \
+	for args in "get?key=other/k" "iterate/prefix" \
 		"fs/read?path=other/k" "fs/list?path=other" "watch?prefix=a"; do
 		with_key "$app" expect_http 403 "$api/$args"
 	done

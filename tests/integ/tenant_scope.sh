@@ -47,7 +47,7 @@ test_a_quota_applies_to_an_upload_that_began_before_it() {
 }
 
 watch_mall() {
-	tally -u "http://127.0.0.1:$port" -k "$work/watcher" watch '' --from 0 --limit 20
+	tally -u "http://127.0.0.1:$port" -k "$work/watcher" watch --from 0 --limit 20
 }
 
 test_a_watch_skips_only_the_revisions_of_other_tenants() {

@@ -89,7 +89,7 @@ test_bytes_also_limit_the_entries() {
 test_a_new_tenant_inherits_nothing() {
 	old=$(tally --json -t shop set secret old | jq .revision)
 	tally -t shop limits rate=12345
-	tally -t shop watch --from $((old - 1)) '' >watched 2>&1 &
+	tally -t shop watch --from $((old - 1)) >watched 2>&1 &
 	watcher=$!
 	track "$watcher"
 	tally -t shop subscribe --from 0 topic >received 2>&1 &
@@ -111,7 +111,7 @@ test_a_new_tenant_inherits_nothing() {
 	! tally -t shop limits | grep 12345 || fail "a limit was inherited"
 	! tally -t shop history | grep secret || fail "the history was inherited"
 	expect_status 1 tally -t shop get --at "$old" secret
-	expect_status 1 tally -t shop watch --from $((old - 1)) ''
+	expect_status 1 tally -t shop watch --from $((old - 1))
 	expect_status 0 tally -t shop2 get k
 	expect_status 0 tally -k shop2.key get k
 }

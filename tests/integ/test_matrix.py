@@ -4,9 +4,11 @@ too small a role, for another tenant, and with invalid arguments, bodies and met
 import collections
 import itertools
 import json
+import re
+import shlex
 
 import pytest
-from tallytest import Client, Node, operations
+from tallytest import SOURCE, Client, Node, operations, run
 
 OPERATIONS = operations()
 METHODS = {"GET", "POST", "PUT", "DELETE"}
@@ -153,6 +155,58 @@ def test_access_is_checked(node, op):
 def test_arguments_are_checked(node, op):
     for path, method in requests_of(op):
         check_arguments(node, op, path, method)
+
+
+# Data, labels, and the cursor of a first page. None of them selects anything.
+MAY_BE_EMPTY = {"value", "old_value", "new_value", "data", "target", "records", "have", "hashes",
+                "extents", "after", "cursor", "command", "user", "name", "label", "warning",
+                "version", "candidate", "error", "file"}
+
+
+@for_each_operation
+def test_an_empty_argument_is_refused(node, op):
+    path, method = next(requests_of(op))
+    given = [a for a in op["args"] if "{%s}" % a["name"] not in op["routes"][0] and "args" not in a]
+    for a in given + op["common"]:
+        if a["empty_ok"]:
+            assert a["name"] in MAY_BE_EMPTY
+            continue
+        groups = {b["group"] or b["name"]: b for b in given if b["required"]}
+        groups.pop(a["group"] or a["name"], None)
+        query = "".join(f"&{b['name']}={sample(b)}" for b in groups.values())
+        expect(f"{method} {path}?{a['name']}={query}",
+               ask(node.socket, method, f"{path}?{a['name']}={query}", User_Agent="curl"), [400],
+               f'\\"{a["name"]}\\"'.encode())
+
+
+def test_an_api_key_is_not_widened_by_an_empty_limit(node):
+    for limit in {"prefix": ""}, {"allow": ""}, {"allow": []}, {"owner": ""}, {"tenant": ""}:
+        node.api.post("admin/api/create", {"key_name": "wide", **limit}, fails=400)
+
+
+def test_the_root_has_an_explicit_name(node):
+    with node.client(User_Agent="curl") as curl:
+        assert curl.get("iterate/prefix")["data"] == ["a"]
+        assert curl.post("fs/setattr?path=/&mtime_ns=5") == curl.get("fs/stat?path=/")
+        # As a mount sends it, through a proxy that adds a User-Agent.
+        cluster = curl.request("GET", "ping").headers["X-Tally-Cluster"]
+        assert curl.get("fs/stat?path=", X_Tally_Cluster=cluster) == curl.get("fs/stat")
+
+
+def test_an_empty_list_does_not_admit_every_client(sandbox, node):
+    assert "0.0.0.0/0" in node.tally("config", "listen.allow", "", status=(1, 2)).err
+    conf = sandbox.write("tally.yaml", "listen: {allow: []}")
+    for options, env in ([], {"TALLY_LISTEN_ALLOW": ""}), (["-c", conf], {}):
+        result = run("tallyd", "--check-config", "-D", sandbox.dir / "data", *options, env=env, status=2)
+        assert "0.0.0.0/0" in result.err
+
+
+@pytest.mark.parametrize("start, status", [("", 0), ("\ufeff# a\n", 0), ("\ufeff", 1), (" export ", 1)])
+def test_the_mirror_unit_refuses_a_line_that_systemd_skips(sandbox, start, status):
+    unit = (SOURCE / "contrib/systemd/tally-mirror@.service.in").read_text()
+    conf = sandbox.write("site.conf", f"{start}TALLY_TENANT=shop\nPREFIX=web\n".encode())
+    command = re.search("^ExecStartPre=(.*)", unit, re.M)[1]
+    run(*shlex.split(command.replace("/etc/tally/mirror/%i.conf", str(conf))), status=status)
 
 
 def test_the_socket_and_tcp_give_the_same_results(node):

@@ -69,6 +69,7 @@ static void put_args(
 		json_bool(&w, "positional", a->flags & ARG_POSITIONAL);
 		json_bool(&w, "target", a->flags & ARG_TARGET);
 		json_bool(&w, "body", a->flags & ARG_BODY);
+		json_bool(&w, "empty_ok", op_arg_may_be_empty(a));
 		json_bool(&w, "number_ok", a->flags & ARG_NUMBER_OK);
 		if (a->schema)
 			put_args("args", a->schema(), NULL);

@@ -596,15 +596,8 @@ int cli_revert(struct cli *c)
 	    "revisions", "path", "since", "until", "author"};
 	unsigned count = 0;
 
-	for (size_t i = 0; i < sizeof(filters) / sizeof(*filters); i++) {
-		const char *value = call_get(&c->call, filters[i]);
-
-		/* An unset shell variable must not widen the selection. */
-		if (value && !*value)
-			return cli_misuse(c, filters[i],
-			    "must not be empty; omit it to select all");
-		count += value != NULL;
-	}
+	for (size_t i = 0; i < sizeof(filters) / sizeof(*filters); i++)
+		count += call_get(&c->call, filters[i]) != NULL;
 	if (check_revision_operands(c))
 		return CLI_USAGE;
 	if (!count)

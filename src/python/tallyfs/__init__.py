@@ -1344,6 +1344,8 @@ def _parse_line(line: str) -> tuple[str, str]:
     value = _parse_value(match[2])
     if value:
         _check_value(match[1], value)
+    elif match[1] != "TALLY_CA":  # the system's CAs select no other cluster, tenant or rights
+        raise ValueError(f"{match[1]} is empty; give a value, or remove the line")
     return match[1], value
 
 
@@ -1384,21 +1386,25 @@ def _settings(nodes: str | None, key_file: str | None, ca_file: str | None,
     path = _find_conf()
     conf = _read_conf(path) if path else {}
     job = {name: value for name, own in _JOB_VARIABLES.items() if (value := os.environ.get(own))}
+    for name in "TALLY_URL", "TALLY_SOCKET":
+        if nodes is None and (nodes := os.environ.get(name)) == "":
+            raise ValueError(f"{name} is empty; give an address, or unset it")
     if nodes is None:
-        nodes = (_address_lists(os.environ) or _address_lists(job) or _address_lists(conf)
-                 or [_default_socket()])[0]
+        nodes = (_address_lists(job) or _address_lists(conf) or [_default_socket()])[0]
     if _addresses(nodes) <= _addresses(*_address_lists(job)):
         path, conf = "the settings of `tally lock`", job
-    key_file = key_file or os.environ.get("TALLY_KEY", key_file)
+    key_file = os.environ.get("TALLY_KEY") if key_file is None else key_file
     ca_file = ca_file or os.environ.get("TALLY_CA")
-    tenant = tenant or os.environ.get("TALLY_TENANT")
+    tenant = os.environ.get("TALLY_TENANT") if tenant is None else tenant
+    # The defaults may be another tenant, and more rights.
+    if tenant == "":
+        raise ValueError("tenant or TALLY_TENANT is empty; name a tenant, such as default, or omit it")
+    if key_file == "":
+        raise ValueError("key_file or TALLY_KEY is empty; name a key file, or omit it")
     taken_key = None if key_file else conf.get("TALLY_KEY")
     taken_tenant = None if tenant else conf.get("TALLY_TENANT")
     used, known = _addresses(nodes), _addresses(*_address_lists(conf))
     if used <= known:
-        if taken_key and key_file == "":
-            raise ValueError("key_file or TALLY_KEY is empty; name a key file, "
-                             f"or omit it to use the API key in {path}")
         return nodes, key_file or taken_key, ca_file or conf.get("TALLY_CA"), tenant or taken_tenant
     if used & known and (taken_key or taken_tenant):
         raise ValueError(f"only some of the addresses are in {path}, so its "

@@ -34,11 +34,12 @@ enum op_arg_flags {
 	ARG_POSITIONAL = 1 << 1, /* a shell word, in table order */
 	ARG_TARGET = 1 << 2,     /* the path or prefix that is accessed */
 	ARG_BODY = 1 << 3,       /* may be sent as the raw request body */
-	ARG_ROOT_OK = 1 << 4,    /* a PATH that may be empty */
+	ARG_ROOT_OK = 1 << 4,    /* may name the root of a namespace */
 	ARG_SECRET = 1 << 5,     /* must not appear in logs */
 	ARG_NUMBER_OK = 1 << 6,  /* a string that may be a JSON integer */
 	ARG_POINT = 1 << 7,      /* a TEXT in the syntax of point.h */
 	ARG_PREFIX = 1 << 8,     /* BYTES with which a path can begin */
+	ARG_EMPTY_OK = 1 << 9,   /* selects nothing, so it may be empty */
 	ARG_SECONDS = 1 << 15,   /* a U64 that may be written as "30d" */
 	ARG_OPERAND = ARG_REQUIRED | ARG_POSITIONAL,
 };
@@ -191,6 +192,13 @@ static inline bool op_is_transfer(const struct op *op)
 	return op->is_download || op->flags & OP_STREAMED ||
 	       (op->space == TALLY_SPACE_BLOBS && op->kind != OP_LIST &&
 		   op->methods & OP_GET);
+}
+
+/* Report whether arg may be given but empty. Only data may: anything else would
+ * let an unset variable select everything, or a default. */
+static inline bool op_arg_may_be_empty(const struct op_arg *arg)
+{
+	return arg->type == ARG_VALUE || arg->flags & (ARG_BODY | ARG_EMPTY_OK);
 }
 
 /* Report whether op accepts arg, which is a member of op_common(). */

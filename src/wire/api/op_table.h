@@ -180,7 +180,7 @@ OP(txn,
 OP(iterate,
     ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET | ARG_PREFIX,
         "key prefix; one trailing * is dropped")
-    ARG(after, BYTES, 0, "start after this key")
+    ARG(after, BYTES, ARG_EMPTY_OK, "start after this key")
     ARG(offset, U64, 0, "keys to skip; at most 100000 with an API key")
     ARG(limit, U64, 0, "page size (default 100, capped at 10000)")
     ARG(values, BOOL, 0, "list {key, value, revision} objects"),
@@ -225,7 +225,7 @@ OP(watch_progress,
 
 #define PATH_OR_ROOT_ARG \
     ARG(path, PATH, ARG_POSITIONAL | ARG_TARGET | ARG_ROOT_OK, \
-        "the entry; empty for the root")
+        "the entry (default: /, the root)")
 
 #define TIME_ARGS \
     ARG(atime_ns, I64, 0, "access time, in nanoseconds since the epoch") \
@@ -256,7 +256,7 @@ OP(fs_read,
 
 OP(fs_list,
     PATH_OR_ROOT_ARG
-    ARG(after, BYTES, 0, "the last name of the previous page")
+    ARG(after, BYTES, ARG_EMPTY_OK, "the last name of the previous page")
     ARG(limit, U64, 0, "page size (default and cap 4096)")
     ARG(values_max, U64, 0,
         "include values of up to this many bytes, and end the page at 1 MiB"),
@@ -361,7 +361,7 @@ OP(fs_symlink,
     .result = "ATTRIBUTES")
 
 OP(fs_setattr,
-    ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry")
+    ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry, or / for the root")
     ARG(size, U64, 0, "the new size in bytes")
     TIME_ARGS,
     .routes = {V1 "fs/setattr"}, .methods = OP_POST, .role = OP_READWRITE,
@@ -391,7 +391,7 @@ OP(fs_xattr_get,
     .result = "application/octet-stream; the raw value, or NUL-terminated names")
 
 #define XATTR_ARGS \
-    ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry") \
+    ARG(path, PATH, ARG_OPERAND | ARG_TARGET | ARG_ROOT_OK, "the entry, or / for the root") \
     ARG(name, BYTES, ARG_OPERAND, "an attribute in the user namespace", \
         .min = 1)
 
@@ -417,7 +417,7 @@ OP(fs_xattr_delete,
 #define SECTION "Locks"
 
 #define COMMAND_ARG \
-    ARG(command, BYTES, 0, \
+    ARG(command, BYTES, ARG_EMPTY_OK, \
         "name of the program, to report; its first word is stored, up to 32 bytes")
 
 OP(fs_lock,
@@ -430,7 +430,7 @@ OP(fs_lock,
     ARG(start, U64, 0, "first byte of an fcntl lock")
     ARG(end, U64, 0, "last byte; omit both to lock the whole file")
     ARG(pid, U64, 0, "process ID to report", .max = UINT32_MAX)
-    ARG(user, BYTES, 0, "name of its user, to report (default: the caller)")
+    ARG(user, BYTES, ARG_EMPTY_OK, "name of its user, to report (default: the caller)")
     COMMAND_ARG
     ARG(reclaim, U64, 0,
         "an expired session that held this lock; refuse if a conflicting one was granted since", .min = 1)
@@ -458,7 +458,7 @@ OP_LIKE(fs_lock_test, fs_lock,
 #define NEW_SESSION_ARGS \
     ARG(ttl, U64, ARG_SECONDS, \
         "lease of the new session, 1 to 300 seconds (default 15)") \
-    ARG(name, BYTES, 0, "holder name of the new session", \
+    ARG(name, BYTES, ARG_EMPTY_OK, "holder name of the new session", \
         .max = LOCK_NAME_MAX)
 
 #define SESSION_ARG \
@@ -631,7 +631,7 @@ OP(publish,
 OP(events,
     ARG(topic, PATH, ARG_POSITIONAL | ARG_TARGET,
         "the topic; omit it to list topics", .group = 1)
-    ARG(after, BYTES, 0, "list the topics after this one", .group = 1)
+    ARG(after, BYTES, ARG_EMPTY_OK, "list the topics after this one", .group = 1)
     ARG(from, U64, 0, "start after this sequence number")
     ARG(limit, U64, 0, "page size (default 1000 events, capped at 10000)"),
     .routes = {V1 "events"}, .methods = OP_GET, .role = OP_READONLY,
@@ -950,7 +950,7 @@ OP_NO_ARGS(config,
 
 OP(config_set,
     ARG(name, TEXT, ARG_OPERAND, "a setting that needs no restart")
-    ARG(value, TEXT, ARG_OPERAND, "its new value"),
+    ARG(value, TEXT, ARG_OPERAND | ARG_EMPTY_OK, "its new value"),
     .routes = {V1 "admin/config"}, .methods = OP_POST, .role = OP_ADMIN,
     .ctl = "ctl/config",
     .help = "change a setting on this node until the next reload",

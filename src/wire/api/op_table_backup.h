@@ -14,7 +14,7 @@
     ARG(id, TEXT, ARG_OPERAND, "a backup ID, a label, or latest")
 
 OP(backup_new,
-    ARG(label, TEXT, ARG_POSITIONAL, "a description of the backup", .max = 256)
+    ARG(label, TEXT, ARG_POSITIONAL | ARG_EMPTY_OK, "a description of the backup", .max = 256)
     ARG(incremental, BOOL, 0, "store only the changes since the last backup")
     ARG(tenant, TENANT, 0, "back up only this tenant and its API keys")
     ARG(async, BOOL, 0, "return the ID without waiting for completion"),
@@ -99,7 +99,7 @@ OP(backup_diff,
         .max = 256)
     ARG(new, TEXT, ARG_OPERAND, "the backup to compare it with", .max = 256)
     ARG(blobs, BOOL, 0, "compare the blobs instead of the keys")
-    ARG(after, PATH, ARG_ROOT_OK, "the last path of the previous page")
+    ARG(after, PATH, ARG_EMPTY_OK, "the last path of the previous page")
     ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
     .routes = {V1 "admin/diff"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_TENANT | OP_BACKUP_GROUP, .slow = true, .cli = "backup diff",
@@ -123,7 +123,7 @@ OP(restore,
     ARG(path, BYTES, ARG_POSITIONAL,
         "restore only this entry and everything below it", .min = 1, .max = TALLY_PATH_MAX + 1, .group = 3)
     ARG(upload, TEXT, 0, "the name of a completed upload", .group = 1)
-    ARG(warning, TEXT, 0, "a warning about the upload, to add to the result",
+    ARG(warning, TEXT, ARG_EMPTY_OK, "a warning about the upload, to add to the result",
         .max = 1024)
     ARG(time, TEXT, 0, "a time (UTC by default), or a relative time", .group = 2)
     ARG(revision, U64, 0, "a revision", .group = 2)

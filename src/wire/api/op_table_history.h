@@ -9,12 +9,12 @@
 /* --- Finding changes */
 
 #define CURSOR_ARGS \
-    ARG(cursor, TEXT, 0, "the cursor of the previous page", .max = 1024) \
+    ARG(cursor, TEXT, ARG_EMPTY_OK, "the cursor of the previous page", .max = 1024) \
     ARG(limit, U64, 0, "page size (default 1000, capped at 10000)")
 #define GAPS_RESULT "gaps: [{path, until_revision?}]"
 
 OP(history,
-    ARG(key, BYTES, ARG_POSITIONAL | ARG_TARGET,
+    ARG(key, BYTES, ARG_POSITIONAL | ARG_TARGET | ARG_ROOT_OK,
         "a key, blob or directory (default: all)", .aliases = "path",
         .placeholder = "PATH")
     ARG(since, TEXT, ARG_POINT,

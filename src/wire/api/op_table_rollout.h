@@ -46,11 +46,11 @@ OP(rollout_report,
     ARG(state, ENUM, 0, "waiting requests a turn, and trying renews it",
         .choices = ROLLOUT_STATES)
     ARG(stopped, BOOL, 0, "this is the last report")
-    ARG(version, TEXT, 0, "the installed version, in hexadecimal")
+    ARG(version, TEXT, ARG_EMPTY_OK, "the installed version, in hexadecimal")
     ARG(good_at, U64, 0, "a revision with that version, if it works there")
     ARG(canary, BOOL, 0, "the other mirrors wait for this one")
-    ARG(candidate, TEXT, 0, "the version that the state concerns")
-    ARG(error, BYTES, 0, "why the mirror is not up to date",
+    ARG(candidate, TEXT, ARG_EMPTY_OK, "the version that the state concerns")
+    ARG(error, BYTES, ARG_EMPTY_OK, "why the mirror is not up to date",
         .max = ROLLOUT_TEXT_MAX)
     ARG(limit, U64, 0, "concurrent turns; without it, no turn is taken",
         .max = ROLLOUT_TURNS_MAX)

@@ -18,7 +18,7 @@ OP(dashboard,
     .result = "text/plain or DASHBOARD; see \"Status documents\"")
 
 OP(ui,
-    ARG(file, TEXT, 0, "the file (default index.html)"),
+    ARG(file, TEXT, ARG_EMPTY_OK, "the file (default index.html)"),
     .routes = {"/ui/", "/ui", "/ui/{file}", "/"}, .methods = OP_GET,
     .role = OP_ANYONE, .flags = OP_ANY_TENANT,
     .help = "serve the web interface",

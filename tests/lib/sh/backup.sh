@@ -33,7 +33,7 @@ added_chunk() {
 
 # contents [OPTION...]: print every key with its value.
 contents() {
-	tally "$@" ls -r '' | while read -r key; do
+	tally "$@" ls -r / | while read -r key; do
 		echo "$key=$(tally "$@" get "$key")"
 	done
 }

@@ -342,6 +342,86 @@ START_TEST(every_command_has_examples_that_parse)
 }
 END_TEST
 
+/* Parse "tally COMMAND", count operands, and option, which may be NULL. Only
+ * the operand at the position empty_at is empty. */
+static int parse_with_empty(const struct cli_cmd *cmd, unsigned count,
+    unsigned empty_at, const char *option)
+{
+	struct tally_buf line = tally_buf(256);
+	int err;
+
+	tally_buf_str(&line, cmd->name);
+	for (unsigned i = 0; i < count; i++)
+		tally_buf_str(&line, i == empty_at ? " " : " 1");
+	if (option)
+		tally_buf_printf(&line, " %s=", option);
+	tally_buf_u8(&line, 0);
+	err = parse((const char *)line.p);
+	tally_buf_fini(&line);
+	return err;
+}
+
+START_TEST(only_data_may_be_an_empty_operand)
+{
+	/* COMMAND:POSITION. Those of lock are the program and its arguments,
+	 * and those of txn and delete are refused later. */
+	static const char data[] =
+	    "set:1|setnx:1|cas:1|cas:2|cad:1|append:1|symlink:1|xattr set:2|"
+	    "publish:1|config:1|backup create:0|lock:1|lock:2|txn:0|"
+	    "delete:1|delete:2";
+	char place[64];
+
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));)
+		for (unsigned count = 1; count <= 3; count++)
+			for (unsigned i = 0; i < count; i++) {
+				(void)snprintf(place, sizeof(place), "%s:%u",
+				    cmd->name, i);
+				if (op_choice(data, tally_bytes_str(place)) < 0)
+					ck_assert_msg(parse_with_empty(
+							  cmd, count, i, NULL),
+					    "%s may be empty", place);
+			}
+	ck_assert_int_eq(parse("set k "), 0);
+	ck_assert_int_ne(parse("mirror  dir"), 0);
+	ck_assert_ptr_nonnull(strstr(msg.text, "PREFIX DIR; write / for"));
+	ck_assert_int_eq(parse("mirror / dir"), 0);
+	ck_assert_int_ne(parse("history "), 0);
+	ck_assert_ptr_nonnull(strstr(msg.text, "PATH is empty; write / for"));
+}
+END_TEST
+
+/* Control files parse their options with the same function. */
+START_TEST(no_option_may_be_empty)
+{
+	char name[CALL_NAME_MAX];
+
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		struct call call;
+
+		for (unsigned id = 0; id < CLI_OPTS; id++) {
+			(void)snprintf(
+			    name, sizeof(name), "--%s", cli_opts[id].name);
+			ck_assert_int_ne(parse_with_empty(cmd, 0, 0, name), 0);
+			if (cli_options(cmd) & CLI_BIT(id))
+				ck_assert_msg(strstr(msg.text, name),
+				    "%s %s: %s", cmd->name, name, msg.text);
+		}
+		if (cmd->operands)
+			continue;
+		cli_call_init(&call, cmd);
+		for (const struct op_arg *arg = NULL;
+		     (arg = call_next_option(&call, arg));) {
+			ck_assert_int_ne(parse_with_empty(cmd, 0, 0,
+					     call_arg_name(arg, name)),
+			    0);
+			ck_assert_msg(strstr(msg.text, name), "%s %s: %s",
+			    cmd->name, name, msg.text);
+		}
+		call_fini(&call);
+	}
+}
+END_TEST
+
 START_TEST(json_bytes_in_every_form)
 {
 	cJSON *json = cJSON_Parse("{\"a\":\"x\",\"b_base64\":\"/w==\","
@@ -437,6 +517,7 @@ int main(void)
 	    help_of_everything, wrong_lines_are_refused, numbers_are_exact,
 	    error_codes_map_to_exit_statuses, table_is_consistent,
 	    every_command_has_examples_that_parse,
+	    only_data_may_be_an_empty_operand, no_option_may_be_empty,
 	    inapplicable_options_are_named, json_bytes_in_every_form,
 	    former_spellings_are_rewritten, guesses_fail_with_the_right_command,
 	    scalars_are_formatted, large_integers_are_exact,
