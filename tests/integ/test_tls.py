@@ -15,7 +15,7 @@ import tallyfs
 from tallytest import RAW, Client, Node, refused, require, run, tally, wait_for
 
 
-def settings(sandbox, allow=(), proxies=()):
+def settings(sandbox, allow=("0.0.0.0/0", "::/0"), proxies=()):
     return {"listen": {"public": "127.0.0.1:0", "private": "127.0.0.1:0",
                        "allow": allow, "proxies": proxies},
             "tls": {"cert": sandbox.dir / "cert.pem", "key": sandbox.dir / "cert.key"}}

@@ -196,7 +196,8 @@ class Fuzzer:
             if caller.listener and caller.role != "none":
                 caller.key = caller.host_key = self.administer("POST", "admin/api/create", {
                     "key_name": caller.name, "tenant": caller.tenant, "role": caller.role,
-                    "prefix": caller.prefix, **caller.rights}).json["key"]
+                    **({"prefix": caller.prefix} if caller.prefix else {}),
+                    **caller.rights}).json["key"]
 
     def connect(self, caller, node):
         address = self.urls[node, caller.listener] if caller.listener else node.socket
