@@ -197,6 +197,7 @@ EXTRA_DIST += \
 	tests/lib/ws.py \
 	tests/lib/pytest \
 	tests/lib/tallytest/__init__.py \
+	tests/lib/tallytest/attempts.py \
 	tests/lib/tallytest/client.py \
 	tests/lib/tallytest/conditions.py \
 	tests/lib/tallytest/content_model.py \

@@ -255,6 +255,30 @@ static void release_share(struct request *r)
 
 /* --- Completion */
 
+/* Report whether the state machine's refusal of a command is also the result of
+ * every other attempt with its idempotency key, earlier or still on its way. */
+static bool is_final(const struct request *r, int refusal)
+{
+	if (!refusal || r->op->kind != OP_WRITE)
+		return false;
+	switch (refusal) {
+	/* These may precede the lookup of the key. */
+	case TALLY_ENOTENANT:
+	case TALLY_ENOTSUP:
+	/* A node of another release may derive another command from the
+	 * request, to which the key then does not belong. */
+	case TALLY_EINVAL:
+	/* These are not saved; see fsm_is_transient. */
+	case TALLY_EAGAIN:
+	case TALLY_EAUTH:
+	case TALLY_EBUSY:
+	case TALLY_ECLOCK:
+		return false;
+	default:
+		return true;
+	}
+}
+
 /* Respond with err if it is nonzero, and otherwise with the result. */
 static void answer(struct write *w, int err)
 {
@@ -274,6 +298,8 @@ static void answer(struct write *w, int err)
 		metrics_add(METRIC_TXN_COMMITTED, 1);
 	if (!err)
 		request_set_revision(r, result->revision);
+	if (!err && is_final(r, result->err))
+		reply_header(r, "X-Tally-Final: 1");
 	if (!err && (refusal = fail_tenant(w, result->err)))
 		err = refusal;
 	else if (!err && result->err == TALLY_EQUOTA)

@@ -48,6 +48,7 @@ struct blob {
 	bool is_replacement; /* the edits began with O_TRUNC */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 	tally_msec sent_ms;            /* its first attempt */
+	struct tally_attempts attempts;
 };
 
 /* handle.data */

@@ -130,8 +130,9 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	bool replaces = b->edits.truncates && !b->edits.truncated_size;
-	struct remote_commit m = {
-	    .in_place = !b->is_replacement, .id = b->commit_id};
+	struct remote_commit m = {.in_place = !b->is_replacement,
+	    .id = b->commit_id,
+	    .attempts = &b->attempts};
 	struct tally_attr attr;
 	struct remote_at at = {0};
 	int err = 0;
@@ -146,8 +147,11 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 		err = entry_address(fs, n, NULL, &at);
 	if (err)
 		return err;
-	if (!b->is_in_doubt)
+	if (!b->is_in_doubt) {
 		b->sent_ms = tally_clock_mono_ms();
+		b->attempts = (struct tally_attempts){
+		    .rollbacks = remote_rollbacks(fs->remote)};
+	}
 	if (!b->commit_id[0])
 		remote_new_id(fs->remote, b->commit_id);
 	attr_cache_set_replacing(n, b->is_replacement);

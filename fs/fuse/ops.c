@@ -129,6 +129,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.gid = ctx->gid,
 		.opener = ctx->uid,
 		.request = supervisor_request(),
+		.is_resent = supervisor_is_resent(),
 		.interrupted = on_is_interrupted,
 		.signalled = on_is_signalled,
 		.must_stop = on_must_stop,

@@ -443,6 +443,13 @@ static bool reads_store(const struct tally_request *call)
 	return op && op->barrier;
 }
 
+/* Whether an earlier attempt at a write may have had a visible effect. */
+static bool is_in_doubt(const struct tally_request *call)
+{
+	return call->attempts && call->attempts->maybe_done &&
+	       !call->is_preparatory;
+}
+
 static int run_once(struct remote *r, struct caller *c,
     struct tally_request *call, struct tally_response *a)
 {
@@ -458,7 +465,9 @@ static int run_once(struct remote *r, struct caller *c,
 
 	/* Leave some workers for interrupts and for requests that are local. */
 	if (!c->is_job && r->slow >= r->slow_max)
-		return tally_fail(&c->msg, translate(TALLY_ECONN, rq.is_read),
+		return tally_fail(&c->msg,
+		    is_in_doubt(call) ? TALLY_EUNKNOWN
+				      : translate(TALLY_ECONN, rq.is_read),
 		    "too many requests are waiting for the daemon");
 	if (!rq.is_read) {
 		rq.fence = remote_format_fence(c, fence);
@@ -628,36 +637,36 @@ static int read_patiently(struct remote *r, struct caller *c,
 	return err;
 }
 
-static int write_patiently(struct remote *r, struct caller *c,
-    const struct tally_request *call, struct tally_response *a)
+/* Whether another attempt may follow a response with this status, or none. A
+ * refusal such as that of a revoked key or a full store would only recur. */
+static bool is_temporary(int status)
 {
-	struct tally_attempts attempts = {.rollbacks = remote_rollbacks(r)};
+	return status < 400 || status == 429 || status == 503 || status == 504;
+}
+
+static int write_patiently(struct remote *r, struct caller *c,
+    struct tally_request *call, struct tally_response *a)
+{
 	tally_msec sent_ms = tally_clock_mono_ms();
-	struct tally_request rq = *call;
-	bool is_in_doubt = false;
 	int err = 0;
 
-	rq.attempts = &attempts;
 	do {
 		/* Probe with a read, which cannot leave an outcome unknown. */
 		if (err || !remote_is_writable(r))
 			err = remote_check_repeatable(r, c, sent_ms);
-		if (err && is_in_doubt)
+		if (err && is_in_doubt(call))
 			return TALLY_EUNKNOWN;
 		if (err == TALLY_EAGAIN)
 			return TALLY_ENOQUORUM;
-		if (!is_in_doubt)
+		if (!is_in_doubt(call))
 			sent_ms = tally_clock_mono_ms();
 		c->msg.text[0] = '\0';
-		err = run_once(r, c, &rq, a);
-		is_in_doubt = attempts.maybe_done && !rq.is_preparatory;
-		/* No further attempt can succeed after a rollback, or after a
-		 * refusal such as that of a revoked key. */
-		if (attempts.rollbacks != remote_rollbacks(r) ||
-		    (a->status / 100 == 4 && a->status != 429))
+		err = run_once(r, c, call, a);
+		/* No further attempt can succeed after a rollback. */
+		if (call->attempts->rollbacks != remote_rollbacks(r))
 			break;
-	} while (remote_await_retry(c, err));
-	return is_in_doubt && err == TALLY_ENOQUORUM ? TALLY_EUNKNOWN : err;
+	} while (is_temporary(a->status) && remote_await_retry(c, err));
+	return err;
 }
 
 static bool is_patient(const struct caller *c, const struct tally_request *call)
@@ -696,6 +705,7 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
     struct tally_response *a)
 {
 	char id[REMOTE_ID_LEN], next_id[REMOTE_ID_LEN + 20];
+	struct tally_attempts attempts = {.rollbacks = remote_rollbacks(r)};
 	struct tally_request rq = *call;
 	struct caller again;
 	int err;
@@ -703,7 +713,10 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
 	if (!rq.is_read && !rq.idempotency) {
 		make_id(r, c, &rq, id);
 		rq.idempotency = id;
+		attempts.maybe_done = c->is_resent;
 	}
+	if (!rq.is_read && !rq.attempts)
+		rq.attempts = &attempts;
 	err = run(r, c, &rq, a);
 	if (err != TALLY_ESESSION || rq.is_read || !c->fence.session ||
 	    !r->find_next_session)

@@ -562,6 +562,7 @@ int remote_commit(struct remote *r, struct caller *c,
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", m->revision);
 	k.request.if_match = m->revision ? etag : NULL;
 	k.request.idempotency = m->id;
+	k.request.attempts = m->attempts;
 	err = call_run(r, c, &k);
 	if (!err)
 		err = call_take_attr(c, &k, out);

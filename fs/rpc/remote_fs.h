@@ -198,6 +198,7 @@ struct remote_commit {
 	uint64_t revision; /* the expected one, or 0 */
 	bool in_place;     /* open readers on other mounts see the change */
 	const char *id;    /* the idempotency key */
+	struct tally_attempts *attempts; /* the earlier ones with that key */
 };
 
 /* Replace a blob's chunk list. Returns TALLY_EPRECOND if the blob has another

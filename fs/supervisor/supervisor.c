@@ -244,7 +244,7 @@ void supervisor_take_request(int fuse_fd, const void *buf, size_t len)
 
 	if (!state.shared || len < sizeof(*head))
 		return;
-	supervisor_unique = head->unique & ~SUPERVISOR_UNIQUE_RESEND;
+	supervisor_unique = head->unique;
 	if (head->opcode != FUSE_INIT)
 		return;
 	memcpy(&state.shared->init, buf,
@@ -263,7 +263,12 @@ int supervisor_device(int fuse_fd, uint64_t unique)
 
 uint64_t supervisor_request(void)
 {
-	return supervisor_unique;
+	return supervisor_unique & ~SUPERVISOR_UNIQUE_RESEND;
+}
+
+bool supervisor_is_resent(void)
+{
+	return supervisor_unique & SUPERVISOR_UNIQUE_RESEND;
 }
 
 /* --- processes */

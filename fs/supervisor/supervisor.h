@@ -119,6 +119,8 @@ void supervisor_take_request(int fuse_fd, const void *buf, size_t len);
 int supervisor_device(int fuse_fd, uint64_t unique);
 /* The unique number of this thread's request; a resent request keeps it. */
 uint64_t supervisor_request(void);
+/* Report whether an earlier worker has received this thread's request. */
+bool supervisor_is_resent(void);
 
 /* --- recovery records */
 

@@ -61,6 +61,7 @@ struct caller {
 
 	uint64_t request; /* FUSE request number, for idempotency keys */
 	unsigned writes;  /* sent for this request so far */
+	bool is_resent;   /* a worker that has crashed may have sent some */
 	bool (*interrupted)(void *arg); /* NULL = never */
 	bool (*signalled)(void *arg);   /* NULL = never */
 	bool (*must_stop)(void *arg);   /* NULL = whenever it is signalled */

@@ -98,13 +98,26 @@ void cli_put_space(struct cli *c, enum tally_space space)
 		call_put_text(&c->call, "space", tally_space_name(space));
 }
 
+/* A generated idempotency key begins with this, as in the Python module. A user
+ * learns such a key only from the report of an unknown outcome. */
+static const char generated_id_mark[] = "7a11f5";
+
+static bool repeats_unknown_outcome(const struct cli *c)
+{
+	return c->id && c->id == c->given[CLI_ID] &&
+	       strlen(c->id) == CLI_ID_LEN - 1 &&
+	       !strncmp(c->id, generated_id_mark, strlen(generated_id_mark));
+}
+
 const char *cli_random_id(struct cli *c)
 {
 	uint8_t random[CLI_ID_LEN / 2];
 
 	randombytes_buf(random, sizeof(random));
-	return sodium_bin2hex(
+	(void)sodium_bin2hex(
 	    c->random_id, sizeof(c->random_id), random, sizeof(random));
+	memcpy(c->random_id, generated_id_mark, strlen(generated_id_mark));
+	return c->random_id;
 }
 
 void cli_put_point(struct cli *c)
@@ -186,6 +199,8 @@ int cli_request(struct cli *c, const struct tally_request *settings)
 {
 	struct tally_request request =
 	    settings ? *settings : (struct tally_request){0};
+	struct tally_attempts earlier = {
+	    .rollbacks = tally_rollbacks(c->t), .maybe_done = true};
 	int err;
 
 	cJSON_Delete(c->json);
@@ -195,6 +210,8 @@ int cli_request(struct cli *c, const struct tally_request *settings)
 	err = call_encode(&c->call, &request, &c->response.error);
 	if (settings && settings->body.len)
 		request.body = settings->body;
+	if (repeats_unknown_outcome(c))
+		request.attempts = &earlier;
 	if (!err)
 		err = tally_do(c->t, &request, &c->response);
 	if (!err)

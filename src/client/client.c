@@ -61,6 +61,7 @@ struct client_run {
 	bool sent;         /* the last attempt may have reached the server */
 	bool is_foreign;   /* its response was not tallyd's */
 	bool is_too_large; /* and refused the size of the request */
+	bool is_final;     /* its refusal is the result of all attempts */
 	bool delivered;    /* part of the body was passed to on_part */
 };
 
@@ -486,6 +487,7 @@ static int client_attempt(struct client_run *r)
 	r->is_too_large =
 	    ps.is_foreign && c->is_upload && ps.http.status_code == 413;
 	r->sent = c->sent && !r->is_too_large;
+	r->is_final = ps.is_final;
 	r->delivered = ps.delivered;
 	if (!err && ps.keep_alive) {
 		tally_pool_put(r->t, c);
@@ -513,18 +515,6 @@ static bool client_is_transient(const struct client_run *r, int code)
 	return r->a->status == 503 &&
 	       (code == TALLY_ENOQUORUM || code == TALLY_EAGAIN ||
 		   code == TALLY_EBUSY);
-}
-
-/* Return the error for a write that may have been applied. */
-static int client_unknown(struct client_run *r)
-{
-	char why[sizeof(r->a->error.text)];
-
-	if (r->call->is_preparatory)
-		return TALLY_ECONN;
-	memcpy(why, r->a->error.text, sizeof(why));
-	return tally_fail(&r->a->error, TALLY_EUNKNOWN,
-	    "the write may have been applied: %s", why);
 }
 
 /* Set an error message if the failed attempt left none. */
@@ -604,6 +594,7 @@ static int client_failed(struct client_run *r, int err)
 		client_blame(r);
 		tally_source_fail_over(r->t, r->source);
 	}
+	r->maybe_done |= write_sent;
 	if (r->delivered) { /* a retry would deliver duplicate data */
 		if (late || r->probe.is_dead)
 			client_blame(r);
@@ -611,7 +602,6 @@ static int client_failed(struct client_run *r, int err)
 			tally_source_fail_over(r->t, r->source);
 		return late ? TALLY_ECONN : err;
 	}
-	r->maybe_done |= write_sent;
 	if (client_exceeds_proxy(r))
 		err = TALLY_ETOOBIG;
 	if (err == TALLY_ECONN) {
@@ -625,8 +615,6 @@ static int client_failed(struct client_run *r, int err)
 			return 0;
 		tally_source_fail_over(r->t, r->source);
 	}
-	if (r->maybe_done)
-		return client_unknown(r);
 	return late ? TALLY_ECONN : err;
 }
 
@@ -687,7 +675,7 @@ static int client_pause(struct client_run *r, int code)
 		return tally_fail(&r->a->error, err, "interrupted");
 	if (err || client_is_too_late(r, code) ||
 	    client_was_refused_enough(r, code))
-		return r->maybe_done ? client_unknown(r) : code;
+		return code;
 	return 0;
 }
 
@@ -702,14 +690,12 @@ static int client_get_credential(struct client_run *r)
 	int err = tally_credentials_get(r->t->credentials, &r->wait, until_ns,
 	    &r->credential, &r->a->error);
 
-	if (!err && r->maybe_done &&
+	if (!err && r->maybe_done && earlier &&
 	    strncmp(earlier, r->credential, CREDENTIAL_KEY_LEN) != 0)
 		err = tally_fail(&r->a->error, TALLY_EAUTH,
 		    "the host's API key has been replaced");
 	if (earlier != r->credential)
 		free(earlier);
-	if (err && err != TALLY_EINTR && r->maybe_done)
-		return client_unknown(r);
 	return err;
 }
 
@@ -729,21 +715,8 @@ static int client_prepare(struct client_run *r)
 	err = client_put_head(r);
 	if (err || r->epoch.rollbacks == tally_rollbacks(r->t))
 		return err;
-	(void)tally_fail(&r->a->error, TALLY_ESTALE,
+	return tally_fail(&r->a->error, TALLY_ESTALE,
 	    "the data at %s was rolled back or replaced", r->source->text);
-	return r->maybe_done ? client_unknown(r) : TALLY_ESTALE;
-}
-
-/* Return true if a refusal says nothing about an earlier attempt. */
-static bool leaves_doubt(int code)
-{
-	/* A node of another release may lack an argument, or derive another
-	 * command from the request and so refuse its idempotency key. */
-	if (code == TALLY_EINVAL)
-		return true;
-	/* These precede the lookup of the idempotency key. */
-	return code == TALLY_ERATE || code == TALLY_ENOMEM ||
-	       code == TALLY_EAUTH;
 }
 
 static void client_note_response(struct client_run *r)
@@ -751,6 +724,20 @@ static void client_note_response(struct client_run *r)
 	r->reached_ns = tally_clock_mono_ns();
 	if (r->reserve_ns < r->reached_ns - r->attempt_ns)
 		r->reserve_ns = r->reached_ns - r->attempt_ns;
+}
+
+/* Return the code of a complete response. */
+static int client_read_result(struct client_run *r)
+{
+	const int code = tally_parse_code(r->a);
+
+	if (r->is_final)
+		r->maybe_done = false;
+	/* The node's text would claim that the write was not applied. */
+	if (r->maybe_done && r->a->status == 503 && !r->call->is_preparatory)
+		(void)tally_fail(&r->a->error, code,
+		    "the cluster is unavailable (%s)", tally_err_name(code));
+	return code;
 }
 
 /* A credential may have expired, or have been issued under an earlier key or
@@ -780,10 +767,25 @@ static bool client_avoid_refusal(struct client_run *r, int code)
 	return r->call->is_read && !r->call->once && client_fail_over(r);
 }
 
-/* The last response need not tell whether an earlier attempt took effect. */
-static int client_conclude(struct client_run *r, int code)
+/* Return the result of a request whose last attempt has ended with err. Once a
+ * write may have been applied, only its own result shows that it has failed. */
+static int client_conclude(struct client_run *r, int err)
 {
-	return r->maybe_done && leaves_doubt(code) ? client_unknown(r) : code;
+	const struct tally_errmsg why = r->a->error;
+	const int status = r->a->status;
+
+	if (!err || err == TALLY_EINTR || !r->maybe_done)
+		return err;
+	if (r->delivered && err != TALLY_ECONN) /* on_part has ended it */
+		return err;
+	if (r->call->is_preparatory)
+		return status >= 400 && err != TALLY_EUNKNOWN ? err
+							      : TALLY_ECONN;
+	return tally_fail(&r->a->error, TALLY_EUNKNOWN,
+	    "the write may have been applied: %s%s",
+	    status >= 400 && status != 504 ? "its repetition was refused: "
+					   : "",
+	    why.text);
 }
 
 /* A dead name server delays a lookup by five seconds for each search domain.
@@ -818,12 +820,13 @@ static int client_loop(struct client_run *r)
 		err = client_attempt(r);
 		if (!err) {
 			client_note_response(r);
-			code = tally_parse_code(r->a);
+			code = client_read_result(r);
 			if (client_avoid_refusal(r, code))
 				continue;
 			if (!client_is_transient(r, code))
-				return client_conclude(r, code);
-			r->maybe_done |= code == TALLY_EUNKNOWN;
+				return code;
+			if (code == TALLY_EUNKNOWN && !r->call->is_read)
+				r->maybe_done = true;
 			r->refusal = r->a->error;
 		} else {
 			code = TALLY_ECONN;
@@ -846,10 +849,10 @@ static int client_resume(struct client_run *r, struct tally_attempts *earlier)
 
 	r->epoch.rollbacks = earlier->rollbacks;
 	r->maybe_done = earlier->maybe_done;
-	if (r->maybe_done)
+	if (r->maybe_done && earlier->key)
 		r->key = earlier->key;
 	err = client_loop(r);
-	earlier->maybe_done = r->maybe_done;
+	earlier->maybe_done = err && r->maybe_done;
 	if (err == TALLY_EINTR && r->sent && !r->call->is_read)
 		earlier->maybe_done = true;
 	earlier->key = r->key;
@@ -934,6 +937,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	if (!err)
 		err = call->attempts ? client_resume(&r, call->attempts)
 				     : client_loop(&r);
+	err = client_conclude(&r, err);
 	client_count_abandoned(&r, err);
 	if (call->has_user_syntax)
 		a->is_malformed = false;

@@ -6,8 +6,9 @@
  * server's message is stored in msg or in the response.
  * Requests are retried after connection failures, 429 and 503 until their
  * deadline. They then fail with TALLY_ECONN, or with TALLY_EUNKNOWN if a write
- * may have been applied. A write is retried only if it cannot have been
- * executed or has an idempotency key.
+ * may have been applied. No later refusal changes that, unless the node marks
+ * it as the result of the write itself (X-Tally-Final). A write is retried only
+ * if it cannot have been executed or has an idempotency key.
  * A response that does not come from tallyd counts as a connection failure.
  * With several sources, the client fails over when the current one is
  * unreachable, responds with 503, or fails a health probe (within 700 ms).
@@ -179,11 +180,12 @@ struct tally_request {
 };
 
 /* What a request must remember between calls. Before the first, set rollbacks
- * to tally_rollbacks() and the rest to zero. */
+ * to tally_rollbacks() and the rest to zero. Also set maybe_done if another
+ * process may have sent the write with the same idempotency key. */
 struct tally_attempts {
 	uint64_t rollbacks;
 	bool maybe_done;             /* a write may have been applied ... */
-	const struct tally_key *key; /* ... with this API key */
+	const struct tally_key *key; /* ... with this API key, if known */
 };
 
 struct tally_response {

@@ -82,6 +82,8 @@ static void parse_header(struct tally_parse *ps)
 		ps->a->more = parse_number(ps->value) == 1;
 	else if (strcasecmp(ps->name, "x-tally-malformed") == 0)
 		ps->a->is_malformed = true;
+	else if (strcasecmp(ps->name, "x-tally-final") == 0)
+		ps->is_final = true;
 	else if (strcasecmp(ps->name, "x-tally-gaps") == 0)
 		memcpy(ps->a->gaps, ps->value, sizeof(ps->a->gaps));
 	else if (strcasecmp(ps->name, "x-tally-warning") == 0)

@@ -84,6 +84,7 @@ struct tally_parse {
 	char instance[CLIENT_VALUE_MAX];       /* X-Tally-Instance, or "" */
 	char key_tenant[TALLY_TENANT_MAX + 1]; /* X-Tally-Key-Tenant, or "" */
 	bool is_rollback;                      /* X-Tally-Rollback */
+	bool is_final;                         /* X-Tally-Final */
 	bool is_descendant;                    /* X-Tally-Descendant */
 	char server[CLIENT_VALUE_MAX];         /* Server, or "" */
 	bool is_tallyd;                        /* a header has identified it */

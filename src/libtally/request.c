@@ -22,6 +22,7 @@ struct tally_call {
 	unsigned timeout_ms;
 	const char *fence;  /* borrowed */
 	const char *defect; /* why the request is invalid, or NULL */
+	struct tally_attempts attempts; /* with this idempotency key */
 	struct tally_response response;
 	struct tally_buf field; /* result of tally_call_field */
 };
@@ -112,6 +113,8 @@ void tally_call_header(
 	if (!is_token(name) || strchr(name, ':') || strpbrk(value, "\r\n")) {
 		call->defect = "a header has an invalid name or a line break";
 	} else if (strcasecmp(name, "Idempotency-Key") == 0) {
+		if (call->idempotency && strcmp(call->idempotency, value) != 0)
+			call->attempts.maybe_done = false;
 		free(call->idempotency);
 		call->idempotency = tally_strdup(value);
 	} else if (strcasecmp(name, "Accept") == 0 &&
@@ -157,6 +160,7 @@ int tally_call_stream(struct tally_call *call,
 	    .raw = call->is_raw,
 	    .is_read = is_read,
 	    .idempotency = call->idempotency,
+	    .attempts = call->idempotency ? &call->attempts : NULL,
 	    .fence = is_read ? NULL : call->fence,
 	    .outlasts_distrust = call->outlasts_distrust,
 	    .deadline_ms = call->timeout_ms};
@@ -168,6 +172,8 @@ int tally_call_stream(struct tally_call *call,
 	if (!request.target || !request.headers || call->body.err)
 		return tally_fail(
 		    libtally_msg(), TALLY_ETOOBIG, "the request is too large");
+	if (!call->attempts.maybe_done)
+		call->attempts.rollbacks = tally_rollbacks(call->client->t);
 	err = on_data ? tally_stream(call->client->t, &request, receiver_part,
 			    &receiver, response)
 		      : tally_do(call->client->t, &request, response);

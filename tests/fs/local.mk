@@ -98,6 +98,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_survive.py \
 	tests/fs/test_takeover.py \
 	tests/fs/test_timeout.py \
+	tests/fs/test_unknown_outcomes.py \
 	tests/fs/test_unlink_open.py \
 	tests/fs/test_values.py \
 	tests/fs/test_whole_mount.py \

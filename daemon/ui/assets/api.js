@@ -35,8 +35,7 @@ async function send(route, {body, method, headers, tenant, as = 'text', timeoutM
     });
     content = await response[response.ok ? as : 'text']();
   } catch {
-    throw Object.assign(new Error('The node is not responding.' +
-      (method === 'GET' ? '' : ' It may have carried out the request.')), {status: 0});
+    throw Object.assign(new Error('The node is not responding.'), {status: 0});
   }
   if (response.ok) return content;
   let error = {};
@@ -46,23 +45,35 @@ async function send(route, {body, method, headers, tenant, as = 'text', timeoutM
     // A proxy has sent its own page.
   }
   throw Object.assign(new Error(sentence(error.error ?? `the request failed with status ${response.status}`)),
-    {status: response.status, code: error.code});
+    {status: response.status, code: error.code, isFinal: response.headers.has('X-Tally-Final')});
 }
+
+// Whether a write that has failed like this may have been applied. A proxy's error has no code.
+const leavesDoubt = ({status, code}) => status === 0 || code === 'TALLY_EUNKNOWN' || status >= 500 && !code;
+
+// The text of status 503 would claim that the write was not applied.
+const unknownOutcome = ({status, message}) => Object.assign(new Error(
+  'The change may have been applied, or may still be; check before you repeat it. ' +
+  (status === 503 ? 'The cluster is unavailable.' : `Last attempt: ${message}`)), {code: 'TALLY_EUNKNOWN'});
 
 // Resolve to the response's body, as text or in the form options.as ("blob"). A body
 // makes the request a POST; it is sent as JSON unless it is a Blob. The error of a
 // failure has the HTTP status, which is 0 without a response, and the TALLY_E* code.
 //
 // Unless it is polled anyway, the request is repeated during an election. Its
-// idempotency key makes that safe.
+// idempotency key makes that safe. Once an attempt may have been applied, any failure
+// but the write's own result has the code TALLY_EUNKNOWN, and no status.
 export async function request(route, {isPolled, ...options} = {}) {
   const method = options.method ?? (options.body ? 'POST' : 'GET'), deadline = Date.now() + RETRY_FOR_MS;
   const headers = {...options.headers, ...method !== 'GET' && {'Idempotency-Key': crypto.getRandomValues(new Uint32Array(4)).join('-')}};
+  let mayBeApplied = false;
   for (;;) {
     try {
       return await send(route, {...options, method, headers});
     } catch (error) {
-      if (isPolled || !TRANSIENT.includes(error.code) || Date.now() > deadline) throw error;
+      mayBeApplied ||= method !== 'GET' && leavesDoubt(error);
+      if (isPolled || !TRANSIENT.includes(error.code) || Date.now() > deadline)
+        throw mayBeApplied && !error.isFinal ? unknownOutcome(error) : error;
     }
     await new Promise(resolve => setTimeout(resolve, RETRY_MS));
   }

@@ -31,7 +31,7 @@ export function dialog({title, fields, action, isDestructive, preview, run}) {
   const cancel = button(run ? 'Cancel' : 'Close', () => element.close());
   const element = h('dialog', {'aria-label': title, oncancel: event => cancel.disabled && event.preventDefault()},
     form('.stack', onSubmit, h('h2', {}, title), fields, effect, problem, toolbar(cancel, run && submit)));
-  let plan, result, timer, edition = 0;
+  let plan, result, timer, edition = 0, mayBeApplied = false;
 
   function showEffect() {
     const shown = edition;
@@ -50,11 +50,21 @@ export function dialog({title, fields, action, isDestructive, preview, run}) {
     timer = setTimeout(showEffect, target.matches('select, [type=file]') ? 0 : 500);
   }
 
+  // Each confirmation is a request of its own, whose failure says nothing about the earlier ones.
+  function showFailure(error) {
+    const isUnknown = error.code === 'TALLY_EUNKNOWN';
+    const content = failure(mayBeApplied && !isUnknown
+      ? new Error(`Your earlier attempt may have been applied, or may still be. This one has failed: ${error.message}`) : error);
+    mayBeApplied ||= isUnknown;
+    if (element.open) fill(problem, content);
+    else notify(content);
+  }
+
   async function onSubmit() {
     if (submit.disabled) return;
     submit.disabled = cancel.disabled = element.firstChild.inert = true;
     fill(problem);
-    result = await run(plan).catch(error => element.open ? fill(problem, failure(error)) : notify(failure(error)));
+    result = await run(plan).catch(showFailure);
     cancel.disabled = element.firstChild.inert = false;
     if (result) return element.close();
     // The failure may mean that the effect has changed.

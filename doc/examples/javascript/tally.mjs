@@ -31,7 +31,8 @@ async function send(address, route, body, options) {
     return response;
   }
   const { error, code } = await json(response).catch(() => ({ error: response.statusMessage }));
-  throw Object.assign(new Error(error), { code, status: response.statusCode });
+  const isFinal = "x-tally-final" in response.headers;
+  throw Object.assign(new Error(error), { code, status: response.statusCode, isFinal });
 }
 
 const isUnreachable = (error) => ["connect", "getaddrinfo"].includes(error.syscall);
@@ -61,8 +62,8 @@ async function request(method, route, { body, fence, waitMs = 0, read = json }) 
       mayBeApplied ||= method === "POST" && isUnanswered(error);
       const isTemporary = isUnavailable(error) || isUnanswered(error);
       if (!isTemporary || performance.now() > deadline) {
-        // These statuses are results of the write itself, so they settle the matter.
-        if (!mayBeApplied || [404, 409, 410, 412].includes(error.status)) throw error;
+        // Only the result of the write itself settles the matter.
+        if (!mayBeApplied || error.isFinal) throw error;
         throw Object.assign(new Error("outcome unknown", { cause: error }), { code: "TALLY_EUNKNOWN" });
       }
     }

@@ -71,9 +71,9 @@ _CREATING = re.compile(r"(cache/)?(set|setnx|bump)|txn|/v1/atomic|events|lock/ac
                        r"|fs/(write|mkdir|mknod)|blob/(set|commit)")
 _TRANSIENT = {"TALLY_ENOQUORUM", "TALLY_EAGAIN", "TALLY_EBUSY", "TALLY_ETIMEDOUT", "TALLY_ERATE",
               "TALLY_EUNKNOWN"}
-# These can precede the lookup of the idempotency key, so they say nothing of an earlier attempt.
-_INCONCLUSIVE = {"TALLY_EINVAL", "TALLY_ENOMEM", "TALLY_EAUTH", "TALLY_EPERM", "TALLY_EFULL",
-                 "TALLY_ENOTENANT", "TALLY_ECLOCK"}
+# A generated idempotency key begins with this, as in tally(1). A caller learns such a key only
+# from OutcomeUnknown.
+_GENERATED_ID_MARK = "7a11f5"
 
 
 class Error(Exception):
@@ -93,7 +93,7 @@ class OutcomeUnknown(Error):
 
 
 class Refused(Error):
-    """This call has changed nothing. An earlier one with the same id may have."""
+    """This call has changed nothing. An earlier one with the same id of your own may have."""
 
 
 class Unavailable(Refused):
@@ -1167,7 +1167,8 @@ class _Cluster:
         if not self.credentials:
             return earlier
         credential = self.credentials.get(request.deadline)
-        if request.may_be_applied and credential.split("_")[2] != earlier.split("_")[2]:
+        is_replaced = earlier and credential.split("_")[2] != earlier.split("_")[2]
+        if request.may_be_applied and is_replaced:
             raise Denied("the host's API key has been replaced", "TALLY_EAUTH")
         return credential
 
@@ -1231,7 +1232,7 @@ class _Cluster:
                 error = response.error()
                 if error.code == "TALLY_ERANGE" and request.is_stream:
                     raise Gap(str(error), error.code)
-                if response.status < 500 and error.code not in _TRANSIENT | _INCONCLUSIVE:
+                if "x-tally-final" in response.headers:
                     raise error  # this is also the result of any earlier attempt
                 was_replaced = has_replaced_credential
                 has_replaced_credential = response.status == 401
@@ -1243,6 +1244,8 @@ class _Cluster:
                     if self.reload_key() != key:
                         key = self.key
                         continue
+                if response.status == 503 and request.may_be_applied:  # its text would deny that
+                    error.args = (f"the cluster is unavailable ({error.code})",)
                 if error.code == "TALLY_ERATE":
                     pause = float(response.headers.get("retry-after", 1))
             if request.has_connected:
@@ -1537,13 +1540,15 @@ class _Operations:
         if method != "DELETE" and _CREATING.fullmatch(route) and not arguments.get("setattr"):
             if arguments.get("perm") is not None:  # or an existing entry would ignore it
                 arguments.setdefault("strict_perm", True)
-        key = None
+        key, may_be_applied = None, False
         if _DEDUPLICATED.fullmatch(route):
             key = arguments.pop("id", None)
             if key is None:
-                key = os.urandom(16).hex()
+                key = _GENERATED_ID_MARK + os.urandom(13).hex()
             elif not isinstance(key, str) or not key.strip():
                 raise ValueError("id must be a string that is not empty")
+            else:
+                may_be_applied = len(key) == 32 and key.startswith(_GENERATED_ID_MARK)
         target = route if route.startswith("/") else _API + route
         headers = _header("Idempotency-Key", key) + _header("X-Tally-Fence", self._fence)
         if (mask := _umask()) != 0o022:
@@ -1556,7 +1561,8 @@ class _Operations:
             target += _query(arguments)
         head = f"{method} {target} HTTP/1.1\r\n{headers}"
         try:
-            return self._send(_Request(head, body or b"", is_write=True, id=key))
+            return self._send(_Request(head, body or b"", is_write=True, id=key,
+                                       may_be_applied=may_be_applied))
         except LockLost as error:
             if not self._fence or self._fence != os.environ.get("TALLY_FENCE"):
                 raise
