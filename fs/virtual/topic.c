@@ -6,6 +6,7 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/mem.h"
 #include "fs/core/attr_cache.h"
@@ -25,7 +26,10 @@ struct topic_file {
 	uint64_t ino;  /* of the topic that was opened */
 	uint64_t base; /* position of offset 0; protected by inode.lock */
 	pthread_mutex_t lock; /* protects the rest; held while publishing */
-	uint64_t skipped;     /* bytes dropped before this handle read them */
+	uint64_t skipped;     /* bytes dropped before this handle was opened */
+	uint64_t opened_end;  /* the end of the topic at that time */
+	uint64_t first_begin; /* its beginning at the first read, or 0 */
+	uint64_t rollbacks;   /* remote_rollbacks() when it was opened */
 	struct line line;
 	bool lacks_newline; /* the last write was published without one */
 	uint64_t writer;    /* file_write.owner of the last write */
@@ -223,6 +227,8 @@ static int topic_open(struct fs *fs, struct caller *c, struct handle *h)
 	f = h->data = tally_new(struct topic_file);
 	(void)pthread_mutex_init(&f->lock, NULL);
 	f->ino = t.attr.ino;
+	f->opened_end = t.end;
+	f->rollbacks = remote_rollbacks(fs->remote);
 	line_init(&f->line, remote_max_value(fs->remote) - 1);
 	h->record->resume_point = f->base = current_base(h->inode, t.begin);
 	h->ops = &topic_file_ops;
@@ -243,6 +249,7 @@ static int topic_resume(
 	(void)fs;
 	(void)c;
 	h->record->resume_point = f->base = base;
+	f->first_begin = base; /* it may have been read */
 	return 0;
 }
 
@@ -259,16 +266,31 @@ static bool retains_access(
 	       t.attr.ino == f->ino;
 }
 
+/* Return true if a read at the position from has missed events. Those that were
+ * deleted before the handle began to read are merely not part of the file. */
+static bool has_missed(
+    const struct topic_file *f, uint64_t from, const struct remote_topic *t)
+{
+	if (t->from <= from)
+		return false;
+	if (t->from > f->opened_end)
+		return true;
+	return f->first_begin && t->begin > MAX(from, f->first_begin);
+}
+
+/* After a loss, a read fails for as long as it begins before the lost events,
+ * because the kernel and some programs would repeat it in silence. */
 static int topic_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
 	struct topic_file *f = h->data;
 	struct remote_at at = address(h->inode->name);
 	struct remote_topic t = {.len = len};
+	uint64_t from;
 	int err;
 
 	(void)pthread_mutex_lock(&f->lock);
-	t.from = f->base + f->skipped + offset;
+	t.from = from = f->base + f->skipped + offset;
 	(void)pthread_mutex_unlock(&f->lock);
 	check_modes(fs, c);
 	err = remote_topic(fs->remote, c, &at, &t, &out->buf);
@@ -276,11 +298,22 @@ static int topic_read(struct fs *fs, struct caller *c, struct handle *h,
 		err = remote_topic(fs->remote, c, &at, &t, &out->buf);
 		err = !err && t.attr.ino != f->ino ? TALLY_EACCES : err;
 	}
+	if (err == TALLY_ENOTFOUND)
+		return tally_fail(&c->msg, TALLY_ENODATA,
+		    "the topic was deleted, with any events that this reader had not read");
+	if (!err && f->rollbacks != remote_rollbacks(fs->remote))
+		return tally_fail(&c->msg, TALLY_ENODATA,
+		    "the topic was rolled back or replaced; open it again");
 	(void)pthread_mutex_lock(&f->lock);
+	if (!err && has_missed(f, from, &t))
+		err = tally_fail(&c->msg, TALLY_ENODATA,
+		    "events were missed: they are no longer retained; open the topic again");
+	if (!err && !f->first_begin)
+		f->first_begin = t.begin;
 	if (!err && t.from - offset > f->base + f->skipped)
 		f->skipped = t.from - offset - f->base;
 	(void)pthread_mutex_unlock(&f->lock);
-	return err == TALLY_ENOTFOUND ? 0 : err; /* the topic was deleted */
+	return err;
 }
 
 /* Publish and clear lines. */

@@ -140,6 +140,11 @@ typedef int (*query_event_fn)(
 int query_events(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes name, uint64_t from, query_event_fn on_block,
     void *arg) TALLY_MUST_CHECK;
+/* Get the position at which the first event of a topic after a revision began,
+ * even if it has been deleted. Returns TALLY_ENOTFOUND if there was none, or
+ * TALLY_ERANGE if a bounded search of the change feed cannot determine that. */
+int query_first_event(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes name, uint64_t revision, uint64_t *out) TALLY_MUST_CHECK;
 /* If *position is from before the last restore or recovery, and that has not
  * lost its event, raise it as that has raised the topic's positions. */
 int query_event_position(struct store_txn *t, const struct query_scope *s,

@@ -106,6 +106,46 @@ int query_events(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+enum { EVENT_SEARCH_MAX = 10000 }; /* changes */
+
+struct event_search {
+	const struct query_scope *scope;
+	struct tally_bytes name;
+	unsigned left;
+	uint64_t begin;
+};
+
+/* The feed has the first change of each revision, which for the publication of
+ * events is their block. */
+static int on_change(const struct fsm_change *c, void *arg)
+{
+	struct event_search *s = arg;
+	const struct tally_bytes dir = {c->path.p, tally_path_parent(c->path)};
+	int err;
+
+	if (!s->left--)
+		return TALLY_ERANGE;
+	if (c->space != TALLY_SPACE_EVENTS || c->tenant != s->scope->tenant)
+		return 0;
+	if (c->kind != FSM_CHANGE_SET || !tally_bytes_eq(dir, s->name))
+		return 0;
+	err = topic_block_begin(c->path, &s->begin);
+	return err ? err : TALLY_EINTR;
+}
+
+int query_first_event(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes name, uint64_t revision, uint64_t *out)
+{
+	struct event_search search = {s, name, EVENT_SEARCH_MAX, 0};
+	uint64_t oldest;
+	const int err = query_changes(t, revision, &oldest, on_change, &search);
+
+	if (err != TALLY_EINTR)
+		return err ? err : TALLY_ENOTFOUND;
+	*out = search.begin;
+	return 0;
+}
+
 int query_event_position(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes name, uint64_t *position)
 {

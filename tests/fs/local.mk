@@ -63,6 +63,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_fsx.py \
 	tests/fs/test_interfaces.py \
 	tests/fs/test_lock_workload.py \
+	tests/fs/test_lost_events.py \
 	tests/fs/test_malformed.py \
 	tests/fs/test_mappings.py \
 	tests/fs/test_matrix_changes.py \

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Publishing and reading events. An event is a line of text, and its sequence
- * number is the position in the topic at which the line ends. */
+ * number is the position in the topic at which the line ends. The retained
+ * events are usually contiguous, but after events.max_age has been lowered,
+ * later ones can expire before earlier ones. */
 #include <config.h>
 
 #include "daemon/handlers/stream/event.h"
@@ -76,7 +78,7 @@ int handle_topic_delete(struct request *r, const struct topic_delete_args *a)
 
 struct event_walk {
 	struct request *request;
-	uint64_t sequence;
+	struct event_reader reader;
 	uint64_t left;
 };
 
@@ -88,7 +90,7 @@ static void put_event(
 
 	json_object(out, NULL);
 	json_bytes(out, "topic", w->request->args.path);
-	json_u64(out, "sequence", w->sequence);
+	json_u64(out, "sequence", w->reader.sequence);
 	json_time(out, "emitted_at", time);
 	/* A line that is valid JSON is passed on verbatim. */
 	if (tally_json_can(line) && tally_json_take(&rest, NULL) && !rest.len)
@@ -100,13 +102,21 @@ static void put_event(
 		tally_buf_u8(out->buf, '\n');
 }
 
+/* Whether a reader misses events if the next retained one is at position. */
+static bool is_lost_before(const struct event_reader *reader, uint64_t position)
+{
+	return position > reader->sequence && position > reader->began;
+}
+
 static int on_block(uint64_t begin, const struct entry *block, void *arg)
 {
 	struct event_walk *w = arg;
+	const uint64_t after = w->reader.sequence;
 	struct tally_bytes rest = block->value;
-	size_t skip =
-	    w->sequence > begin ? MIN(w->sequence - begin, rest.len) : 0;
+	size_t skip = after > begin ? MIN(after - begin, rest.len) : 0;
 
+	if (is_lost_before(&w->reader, begin))
+		return TALLY_EINTR;
 	while (skip && rest.p[skip - 1] != '\n')
 		skip--;
 	rest = tally_bytes(rest.p + skip, rest.len - skip);
@@ -114,47 +124,121 @@ static int on_block(uint64_t begin, const struct entry *block, void *arg)
 		const struct tally_bytes line = tally_bytes_cut(&rest, '\n');
 		const uint64_t end = begin + block->value.len - rest.len;
 
-		if (end <= w->sequence)
+		if (end <= after)
 			continue;
 		if (!w->left || w->request->out.len > JSON_BYTES_MAX)
 			return TALLY_EINTR;
 		w->left--;
-		w->sequence = end;
+		w->reader.sequence = end;
 		put_event(w, line, block->mtime_ns);
 	}
 	return w->request->out.err;
 }
 
-int event_put(struct request *r, uint64_t *sequence, uint64_t max)
+int event_put(struct request *r, const struct query_topic *topic,
+    struct event_reader *reader, uint64_t max)
 {
-	struct event_walk w = {r, *sequence, max};
-	int err = query_events(
-	    r->view.txn, &r->view.scope, r->args.path, *sequence, on_block, &w);
+	struct event_walk w = {r, *reader, max};
+	const int err = query_events(r->view.txn, &r->view.scope, r->args.path,
+	    reader->sequence, on_block, &w);
 
-	*sequence = w.sequence;
-	return err;
+	*reader = w.reader;
+	return !err && is_lost_before(reader, topic->end) ? TALLY_EINTR : err;
 }
 
-int event_find_topic(struct request *r, uint64_t *from, struct query_topic *out)
+static int on_retained(uint64_t begin, const struct entry *block, void *arg)
 {
-	int err = check_topic_name(r);
+	(void)block;
+	*(uint64_t *)arg = begin;
+	return TALLY_EINTR;
+}
+
+/* Get the first position, not below from, that is retained or still to come. */
+static int find_retained(struct request *r, const struct query_topic *topic,
+    uint64_t from, uint64_t *out)
+{
+	uint64_t next = topic->end;
+	const int err = query_events(r->view.txn, &r->view.scope, r->args.path,
+	    from, on_retained, &next);
+
+	*out = MAX(from, next);
+	return err == TALLY_EINTR ? 0 : err;
+}
+
+int event_skip_lost(struct request *r, const struct query_topic *topic,
+    struct event_reader *reader)
+{
+	uint64_t next;
+	const int err = find_retained(r, topic, reader->sequence, &next);
+
+	if (err)
+		return err;
+	if (reader->sequence < topic->begin || is_lost_before(reader, next))
+		reader->sequence = next;
+	return 0;
+}
+
+void event_put_lost(struct json_writer *out, uint64_t after, uint64_t oldest)
+{
+	struct tally_errmsg msg;
+
+	if (oldest == EVENT_BEFORE_FIRST)
+		(void)tally_fail(&msg, TALLY_ERANGE,
+		    "the topic was deleted, so any events after %" PRIu64
+		    " are no longer retained",
+		    after);
+	else
+		(void)tally_fail(&msg, TALLY_ERANGE,
+		    "events were missed: those after %" PRIu64
+		    " and up to %" PRIu64 " are no longer retained",
+		    after, oldest);
+	json_u64(out, "sequence", after);
+	json_u64(out, "oldest", oldest);
+	json_str(out, "error", msg.text);
+}
+
+int event_find_topic(struct request *r, struct query_topic *out)
+{
+	const int err = check_topic_name(r);
 
 	*out = (struct query_topic){0};
-	if (!err)
-		err =
-		    query_topic(r->view.txn, &r->view.scope, r->args.path, out);
-	if (!from)
-		return err;
-	if ((!err || err == TALLY_ENOTFOUND) && *from > out->end)
+	return err ? err
+		   : query_topic(
+			 r->view.txn, &r->view.scope, r->args.path, out);
+}
+
+/* Get the position at which an existing topic began. If that is unknown, *out
+ * is left alone. */
+static int find_origin(
+    struct request *r, const struct query_topic *topic, uint64_t *out)
+{
+	const int err = query_first_event(r->view.txn, &r->view.scope,
+	    r->args.path, topic->attr.create_revision - 1, out);
+
+	if (err == TALLY_ENOTFOUND)
+		*out = topic->begin;
+	return err == TALLY_ENOTFOUND || err == TALLY_ERANGE ? 0 : err;
+}
+
+int event_seek(struct request *r, const struct query_topic *topic,
+    uint64_t from, struct event_reader *out)
+{
+	*out = (struct event_reader){.sequence = MAX(from, EVENT_BEFORE_FIRST)};
+	if (from > MAX(topic->end, EVENT_BEFORE_FIRST))
 		return request_fail(r, TALLY_ERANGE,
 		    "event %" PRIu64
 		    " does not exist yet; the newest is %" PRIu64
 		    ", so the topic may have been deleted",
-		    *from, out->end);
-	if (err || !*from || *from >= out->begin)
-		return err;
-	return query_event_position(
-	    r->view.txn, &r->view.scope, r->args.path, from);
+		    from, topic->end);
+	if (!topic->end || from >= topic->begin)
+		return 0;
+	if (from == EVENT_BEFORE_FIRST)
+		return find_origin(r, topic, &out->sequence);
+	if (from)
+		return query_event_position(
+		    r->view.txn, &r->view.scope, r->args.path, &out->sequence);
+	*out = (struct event_reader){topic->begin, topic->end};
+	return 0;
 }
 
 static int on_topic(
@@ -199,19 +283,30 @@ static int list_topics(struct request *r, const struct events_args *a)
 static int list_events(struct request *r, const struct events_args *a)
 {
 	struct query_topic topic;
-	uint64_t sequence = a->from;
-	int err = event_find_topic(r, &sequence, &topic);
+	struct event_reader reader;
+	uint64_t after;
+	const int found = event_find_topic(r, &topic);
+	int err = found == TALLY_ENOTFOUND ? 0 : found;
 
+	if (!err)
+		err = event_seek(r, &topic, a->from, &reader);
+	if (err || found)
+		return err ? err : found;
+	after = reader.sequence;
+	err = event_skip_lost(r, &topic, &reader);
 	if (err)
 		return err;
-	if (!a->has_from)
-		sequence = topic.begin;
 	json_bytes(reply_begin(r), "topic", a->topic);
 	json_u64(&r->json, "oldest", topic.begin);
 	json_u64(&r->json, "newest", topic.end);
+	if (reader.sequence != after) {
+		json_object(&r->json, "lost");
+		event_put_lost(&r->json, after, reader.sequence);
+		json_end(&r->json);
+	}
 	json_array(&r->json, "events");
-	return event_put(
-	    r, &sequence, page_size(a->limit, EVENTS_DEFAULT, EVENTS_MAX));
+	return event_put(r, &topic, &reader,
+	    page_size(a->limit, EVENTS_DEFAULT, EVENTS_MAX));
 }
 
 int handle_events(struct request *r, const struct events_args *a)
@@ -239,6 +334,8 @@ static int on_bytes(uint64_t begin, const struct entry *block, void *arg)
 
 	if (skip >= block->value.len)
 		return 0;
+	if (begin > w->position) /* the bytes of a response are contiguous */
+		return TALLY_EINTR;
 	len = MIN(block->value.len - skip, w->left);
 	tally_buf_put(w->out, block->value.p + skip, len);
 	w->left -= len;
@@ -254,10 +351,11 @@ int handle_fs_topic(struct request *r, const struct fs_topic_args *a)
 	int err = a->size ? request_access(r, a->path, QUERY_READ) : 0;
 
 	if (!err)
-		err = event_find_topic(r, NULL, &topic);
+		err = event_find_topic(r, &topic);
+	if (!err)
+		err = find_retained(r, &topic, a->offset, &w.position);
 	if (err)
 		return err;
-	w.position = MAX(a->offset, topic.begin);
 	tally_attr_put(&topic.attr, &r->out);
 	tally_buf_le64(&r->out, topic.begin);
 	tally_buf_le64(&r->out, topic.end);

@@ -14,7 +14,7 @@ struct subscription {
 	struct stream stream;
 	uint64_t progress_ms;
 	uint64_t start_revision;
-	uint64_t sequence; /* of the last event that was sent */
+	struct event_reader reader;
 };
 
 static struct subscription *subscription_of(struct stream *s)
@@ -30,7 +30,7 @@ static void put_progress(struct stream *s)
 
 	json_u64(w, "revision", s->feed.sent);
 	json_str(w, "op", "progress");
-	json_u64(w, "sequence", subscription_of(s)->sequence);
+	json_u64(w, "sequence", subscription_of(s)->reader.sequence);
 	(void)json_finish_line(w);
 }
 
@@ -38,6 +38,44 @@ static int end_with(struct stream *s, const char *reason)
 {
 	stream_put_ended(s, reason);
 	s->is_ending = true;
+	return 0;
+}
+
+/* A topic that did not exist may since have been created, and have lost events
+ * or been deleted. Begin where it began. */
+static int await_topic(
+    struct subscription *sub, const struct query_topic *topic)
+{
+	const uint64_t seen = MAX(sub->stream.feed.sent, sub->start_revision);
+	struct request *r = sub->stream.request;
+	int err = TALLY_ENOTFOUND;
+
+	if (!topic->end || topic->attr.create_revision > seen)
+		err = query_first_event(r->view.txn, &r->view.scope,
+		    r->args.path, seen, &sub->reader.sequence);
+	if (err != TALLY_ENOTFOUND && err != TALLY_ERANGE)
+		return err;
+	return event_seek(r, topic, EVENT_BEFORE_FIRST, &sub->reader);
+}
+
+/* Send a notice if the next events are lost, and continue after them. */
+static int put_lost(struct subscription *sub, const struct query_topic *topic)
+{
+	struct request *r = sub->stream.request;
+	const uint64_t after = sub->reader.sequence;
+	int err = 0;
+
+	/* Where a deleted topic ended is unknown. */
+	if (!topic->end)
+		sub->reader = (struct event_reader){EVENT_BEFORE_FIRST, 0};
+	else
+		err = event_skip_lost(r, topic, &sub->reader);
+	if (err || sub->reader.sequence == after)
+		return err;
+	metrics_add(METRIC_WATCH_LAGGED, 1);
+	json_str(reply_begin(r), "op", "lost");
+	event_put_lost(&r->json, after, sub->reader.sequence);
+	(void)json_finish_line(&r->json);
 	return 0;
 }
 
@@ -54,20 +92,16 @@ static int fill(struct stream *s)
 		return end_with(s,
 		    "all subscribers of this tenant were disconnected (events/shake); subscribe again");
 	if (!err)
-		err = event_find_topic(r, NULL, &topic);
-	if (!err && sub->sequence && sub->sequence < topic.begin) {
-		metrics_add(METRIC_WATCH_LAGGED, 1);
-		json_str(reply_begin(r), "op", "lost");
-		json_u64(&r->json, "sequence", sub->sequence);
-		json_u64(&r->json, "oldest", topic.begin);
-		json_str(&r->json, "error",
-		    "the events between these sequence numbers are no longer retained");
-		(void)json_finish_line(&r->json);
-		sub->sequence = topic.begin;
-	}
+		err = event_find_topic(r, &topic);
+	if (err == TALLY_ENOTFOUND)
+		err = 0;
+	if (!err && sub->reader.sequence == EVENT_BEFORE_FIRST)
+		err = await_topic(sub, &topic);
 	if (!err)
-		err = event_put(r, &sub->sequence, STREAM_SLICE);
-	if (err && err != TALLY_ENOTFOUND)
+		err = put_lost(sub, &topic);
+	if (!err)
+		err = event_put(r, &topic, &sub->reader, STREAM_SLICE);
+	if (err)
 		return err;
 	s->feed.sent = MAX(s->feed.sent, store_state(r->view.txn)->revision);
 	return 0;
@@ -101,17 +135,20 @@ int handle_subscribe(struct request *r, const struct subscribe_args *a)
 	struct subscription *sub = arena_alloc(&r->arena, sizeof(*sub));
 	struct query_topic topic;
 	struct cmd claim;
-	uint64_t from = a->from;
-	int err = event_find_topic(r, &from, &topic);
+	struct event_reader reader;
+	int err = event_find_topic(r, &topic);
 
-	if (err && err != TALLY_ENOTFOUND) /* its first event will create it */
+	if (!err || err == TALLY_ENOTFOUND) /* its first event will create it */
+		err = event_seek(
+		    r, &topic, a->has_from ? a->from : topic.end, &reader);
+	if (err)
 		return err;
 	*sub = (struct subscription){.stream.ops = &ops,
 	    .stream.feed.prefix = r->args.path,
 	    .stream.feed.needs_snapshot = true,
 	    .progress_ms = a->progress,
 	    .start_revision = r->revision,
-	    .sequence = a->has_from ? from : topic.end};
+	    .reader = reader};
 	r->context = sub;
 	r->on_free = on_free;
 	subscribers_add(r->host, r->client.tenant, 1);

@@ -7,6 +7,7 @@ import {bytes, card, code, concealed, count, duration, empty, facts, failure, fi
 
 const TOPICS_SHOWN = 200;
 const EVENTS_SHOWN = 50;
+const PAGE = 10000; // events
 const SPAN_FIRST = 2 << 10, SPAN_MAX = 128 << 10; // bytes
 const TEXT_MAX = 2000; // characters of an event that are shown
 
@@ -32,27 +33,40 @@ function showEvent(event) {
 }
 
 // A sequence number is a position in bytes, so read ever longer ends of the topic.
-async function loadEvents(tenant, topic) {
+// onRead receives the first and last position that the topic retains.
+async function loadEvents(tenant, topic, onRead) {
   const read = async args => JSON.parse(await request(`${V1}events?${query({topic, ...args})}`, {tenant}), exactNumbers);
   const {oldest, newest} = await read({limit: 1});
-  let events = [];
-  for (let span = SPAN_FIRST, from = newest; from > oldest && events.length < EVENTS_SHOWN && span <= SPAN_MAX; span *= 4) {
+  let events = [], from = newest;
+  onRead(oldest, newest);
+  for (let span = SPAN_FIRST; from > oldest && events.length < EVENTS_SHOWN && span <= SPAN_MAX; span *= 4) {
     from = Math.max(oldest, newest - span);
-    const page = await read({from, limit: 10000});
+    let page = await read({from, limit: PAGE}), found = page.events;
+    // A page also ends before events that have expired.
+    while (page.more && found.length < PAGE) {
+      page = await read({from: page.events.at(-1)?.sequence ?? page.lost.oldest, limit: PAGE});
+      found = found.concat(page.events);
+    }
     if (page.more && events.length) break; // it would lack the newest
-    events = page.events;
+    events = found;
   }
-  return events.length ? table(['Sequence', 'Published', 'Event'], events.slice(-EVENTS_SHOWN).reverse().map(showEvent))
-    : h('p.quiet', {}, 'No events are retained.');
+  if (!events.length) return h('p.quiet', {}, 'No events are retained.');
+  return [table(['Sequence', 'Published', 'Event'], events.slice(-EVENTS_SHOWN).reverse().map(showEvent)),
+    (from > oldest || events.length > EVENTS_SHOWN) && h('p.quiet', {}, 'Earlier events are not shown; read them with ', code('tally events'), '.')];
 }
 
 function topicCard(tenant, topic) {
-  const body = h('div', {id: 'topic'}, loading());
-  let isRevealed = false, drawn;
+  const body = h('div', {id: 'topic'}, loading()), missed = h('div', {id: 'missed'});
+  let isRevealed = false, drawn, seen;
+
+  function onRead(oldest, newest) {
+    if (seen < oldest) fill(missed, failure(new Error(`Events were missed: those after ${seen} and up to ${oldest} are no longer retained.`)));
+    seen = newest;
+  }
 
   function reveal() {
     isRevealed = true;
-    return loadEvents(tenant, topic);
+    return loadEvents(tenant, topic, onRead);
   }
 
   // Read the events only when the topic has changed.
@@ -62,11 +76,11 @@ function topicCard(tenant, topic) {
     if (state === drawn) return;
     fill(body, !attr ? empty('No such topic', 'It may have been deleted.') : [
       h('div.inline', {}, facts([['Owner', `${attr.uid}:${attr.gid}`], ['Mode', attr.mode]])),
-      parseInt(attr.mode, 8) & 0o004 || isRevealed ? await loadEvents(tenant, topic) : concealed('Show events', reveal)]);
+      parseInt(attr.mode, 8) & 0o004 || isRevealed ? await loadEvents(tenant, topic, onRead) : concealed('Show events', reveal)]);
     drawn = state;
   }
 
-  return {element: card(['Newest events of ', h('span.name', {}, showPath(topic))], null, body), poll: oneAtATime(() => load().catch(error => {
+  return {element: card(['Newest events of ', h('span.name', {}, showPath(topic))], null, missed, body), poll: oneAtATime(() => load().catch(error => {
     drawn = null;
     fill(body, failure(error));
   }))};

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include <tally.h>
 
@@ -15,9 +16,12 @@ static int on_line(
 	char text[24];
 	int len = snprintf(text, sizeof(text), "%" PRIu64, position);
 
-	if (op) /* a "progress" or "lost" notice */
+	if (op && strcmp(op, "lost") != 0)
 		return 0;
-	(void)printf("%s\n", line); /* handle the event here */
+	if (op) /* events were deleted before they were handled */
+		(void)fprintf(stderr, "jobs: %s\n", line);
+	else
+		(void)printf("%s\n", line); /* handle the event here */
 	(void)fflush(stdout);
 	return tally_client_set(client, done_key, text, (size_t)len, 0, NULL);
 }

@@ -18,6 +18,7 @@ struct watch_state {
 	struct tally_follow f;
 	uint64_t left;            /* lines to print */
 	struct tally_errmsg lost; /* reason given in a "lost" notice */
+	int status;               /* of the pages so far */
 };
 
 static void watch_print_name(
@@ -145,6 +146,29 @@ int cli_watch(struct cli *c)
 				    : tally_err_text(err));
 }
 
+/* Report the events that are lost before those of a page, and make c->call
+ * continue after them. head is the response up to its array. */
+static void events_report_lost(struct watch_state *w, struct tally_bytes head)
+{
+	static const char name[] = "\"lost\":";
+	const char *at = memmem(head.p, head.len, name, strlen(name));
+	const char *error;
+	cJSON *lost;
+
+	if (!at)
+		return;
+	at += strlen(name);
+	lost = cli_parse_json(tally_bytes(
+	    at, (size_t)((const char *)head.p + head.len - at) - strlen(",")));
+	error = json_get_str(lost, "error");
+	(void)fflush(stdout);
+	w->status = cli_fail(w->c, w->c->args[0], TALLY_ERANGE,
+	    error ? error : "events were missed");
+	call_put_number(
+	    &w->c->call, "from", strtoull(cli_field(lost, "oldest"), NULL, 10));
+	cJSON_Delete(lost);
+}
+
 /* Print the events in the last response, and make c->call continue after them.
  * Returns true if there are more. The text of each event is passed on as it is,
  * because cJSON would round its numbers. */
@@ -156,6 +180,7 @@ static bool events_print_page(struct watch_state *w)
 
 	if (!at)
 		return false;
+	events_report_lost(w, tally_bytes(rest.p, (size_t)(at - rest.p)));
 	at += strlen(array);
 	rest = tally_bytes(at, rest.len - (size_t)(at - rest.p));
 	while (w->left && rest.len && *rest.p == '{') {
@@ -198,5 +223,5 @@ int cli_events(struct cli *c)
 	do
 		status = cli_send(c, NULL);
 	while (!status && events_print_page(&w));
-	return status;
+	return status ? status : w.status;
 }

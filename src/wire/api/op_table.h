@@ -638,7 +638,8 @@ OP(events,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
     .flags = OP_TENANT,
     .help = "read the events of a topic, or list the topics",
-    .result = "{topic, oldest, newest, events: [EVENT], more} or {topics: "
+    .result = "{topic, oldest, newest, lost?: {sequence, oldest, error}, "
+        "events: [EVENT], more} or {topics: "
         "[{topic, events, bytes, oldest, newest, emitted_at}], more, "
         "retention: {max_count: integer, max_bytes, max_age_s}}")
 
