@@ -6,6 +6,7 @@ import tarfile
 
 import pytest
 from tallytest import wait_for
+from tallytest.attempts import DOUBTS, Proxy, sequences
 from ui_support import HOSTILE, Keys, Site, chromium, page  # noqa: F401 (fixtures)
 
 
@@ -137,6 +138,87 @@ def test_topics(site, page):
     assert not page.has_received("swordfish")
     page.click("Show events")
     page.see("#topic", "swordfish")
+
+
+def test_missed_events_are_reported(sandbox, chromium):
+    page, small = chromium, Site(sandbox, 1, config={"events": {"max_count": 2}})
+    small.tally("publish", "t", "first")
+    page.sign_in(small.private, small.admin)
+    page.visit("topics?topic=t")
+    small.tally("publish", "t", "second")
+    page.see("#topic", "first", "second")
+    assert "missed" not in page.find("#view").text
+    page.script("window.plainFetch = fetch; window.fetch = () => Promise.reject()")
+    for event in "third", "fourth", "fifth":
+        small.tally("publish", "t", event)
+    page.script("window.fetch = plainFetch")
+    page.see("#view", "Events were missed", "fifth")
+
+
+def test_no_refusal_hides_an_unknown_outcome(sandbox, site, chromium):
+    page, proxy = chromium, Proxy(sandbox, site.private)
+    page.sign_in(proxy.url, site.admin)
+    # Retries last for 20 seconds of this clock.
+    page.script("const now = Date.now; let calls = 0; Date.now = () => now() + 3000 * calls++;"
+                "const later = setTimeout; window.setTimeout = (f, ms, ...a) => later(f, ms === 500 ? 0 : ms, ...a)")
+    problems = []
+    for number, fates in enumerate(sequences("browser")):
+        if fates.conflicts:
+            site.put(f"doubt/{number}", "old")
+        proxy.expect("setnx", fates.steps)
+        code, message = page.browser.execute_async_script("""
+            const [key, done] = arguments;
+            import('./api.js').then(api => api.request(api.V1 + 'setnx', {body: {key, value: 'new'}}))
+                .then(() => done(['', '']), error => done([error.code ?? 'none', error.message]))""", f"doubt/{number}")
+        said = {"": "done", "TALLY_EUNKNOWN": "unknown"}.get(code, "failed")
+        # The page repeats a write only after a response of the node.
+        allowed = {"unknown"} if fates.steps[0] in set(DOUBTS) - {"EUNKNOWN"} else fates.allowed()
+        if said not in allowed or (said == "unknown" and "not applied" in message):
+            problems.append(f"{fates}: {said}: {message}")
+        proxy.expect("", ["pass"])
+    assert not problems, "\n".join(problems)
+
+    site.put("doubt/saved", "old")
+    page.visit("keys?key=doubt/saved")
+    page.click("Edit")
+    page.enter("dialog textarea", "new")
+    proxy.expect("fs/write", ["EUNKNOWN", "ENOQUORUM"])
+    page.click("Save", "dialog")
+    page.see("dialog .error", "The change may have been applied")
+    page.click("Save", "dialog")
+    page.see("dialog .error", "Your earlier attempt may have been applied")
+    assert site.get("doubt/saved") == "new"
+
+
+def test_keys_are_loaded_whenever_something_is_chosen(site, page):
+    site.put("fresh/a", "0")
+    page.visit("keys?dir=fresh")
+    page.see("#entries", "a")
+    choices = [lambda: page.click("a1 B"), lambda: page.click("fresh"),
+               lambda: page.enter("[name=q]", "fresh/" + Keys.ENTER)]
+    for number, choose in enumerate(choice for choice in choices for _ in range(2)):
+        site.put("fresh/a", str(number))
+        site.put(f"fresh/new{number}", "")
+        choose()
+        page.see("#entries", f"new{number}")
+        if number < 2:
+            page.see("pre.value", str(number))
+
+
+def test_keys_are_loaded_after_a_reconnection(site, page):
+    site.put("away/a", "before")
+    page.visit("keys?key=away/a")
+    page.click("Edit")
+    page.enter("dialog textarea", "unsaved")
+    page.script("window.plainFetch = fetch; window.fetch = () => Promise.reject()")
+    page.see("#verdict", "Disconnected")
+    site.put("away/a", "after")
+    site.put("away/added", "")
+    page.script("window.fetch = plainFetch")
+    page.see("#view", "after", "added")
+    assert page.find("dialog textarea").get_property("value") == "unsaved"
+    page.click("Save", "dialog")
+    page.see("dialog + dialog", "has changed since")
 
 
 def test_ordinary_results_are_not_errors(sandbox):
@@ -371,6 +453,11 @@ def test_paging_and_search(sandbox, site, page):
     page.visit("keys?space=keys&dir=many")
     page.click("Show more")
     page.wait("all entries", lambda: len(page.find_all("#entries a")) == 205)
+    site.put("many/204", "longer")
+    page.click("2040 B")
+    page.see("#entries [aria-current=true]", "204", "6 B")
+    assert len(page.find_all("#entries a")) == 205
+    assert page.script("return document.activeElement.getAttribute('aria-current')") == "true"
     page.enter("[name=q]", "ANY/" + Keys.ENTER)
     page.click("Search further")
     page.see("#entries", "many/000", "many/204")

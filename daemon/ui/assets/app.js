@@ -3,7 +3,8 @@
 //
 // A view is {title, needs, open}; one with a parent has no link in the navigation.
 // open(root, context) draws it, and may return hooks: onStatus(dashboard) after
-// each poll, onRoute(params) for a change of its own URL, onTheme() and onClose().
+// each poll, onRoute(params) whenever one of its own URLs is chosen, onReconnect()
+// when the node serves again after an outage, onTheme() and onClose().
 // The context's tenant never changes: selecting another one opens the view anew.
 
 import {V1, credentials, json, pathOf, showPath} from './api.js';
@@ -24,7 +25,7 @@ const POLL_TIMEOUT_MS = 5000;
 const views = {overview, member, keys, changes, topics, rollouts, backups, access, locks, logs};
 const $ = id => document.getElementById(id);
 
-let session = null; // {client, tenant, dashboard, seenAt, timer, listing}
+let session = null; // {client, tenant, dashboard, seenAt, isInOutage, timer, listing}
 let current = null; // {name, hooks}
 
 // Return why the client cannot use a view, or null. needs lists "cluster" and
@@ -117,6 +118,9 @@ async function poll(s) {
     if (!error) Object.assign(s, {dashboard, seenAt: Date.now()});
     showConnection(error);
     if (!error) current.hooks.onStatus?.(dashboard);
+    const wasInOutage = s.isInOutage;
+    s.isInOutage = !!error || dashboard.node?.verdict === 'unavailable';
+    if (wasInOutage && !s.isInOutage) current.hooks.onReconnect?.();
     if (!error && $('tenant').hidden && isOperator(s.client)) refreshTenants();
   }
   s.timer = setTimeout(poll, POLL_MS, s);
@@ -180,6 +184,8 @@ $('sign-in').addEventListener('submit', event => {
 });
 prefersDark.addEventListener('change', applyTheme);
 addEventListener('hashchange', route);
+// A link to the present address causes no hashchange.
+addEventListener('click', ({target}) => target.closest('a')?.href === location.href && route());
 applyTheme();
 if (credentials.key === null) signOut();
 else signIn(credentials.key);

@@ -5,7 +5,8 @@ import {SLOW, V1, decodeText, encodeText, ignoring, joinPath, json, keyLink, mem
   trimPath} from './api.js';
 import {timeline} from './changes.js';
 import {attempt} from './dialog.js';
-import {badge, button, bytes, card, concealed, count, empty, facts, failure, fill, form, h, input, present, select, time, toolbar} from './dom.js';
+import {badge, button, bytes, card, concealed, count, empty, facts, failure, fill, form, h, input, loading, present, select, time, toolbar,
+  update} from './dom.js';
 import {create, edit, isEditable, remove, removeDirectory, routeOf, upload} from './edit.js';
 
 const PAGE = 200;
@@ -75,7 +76,13 @@ function moreItem(text, load) {
     item.replaceWith(...items);
     items[0]?.firstChild.focus();
   }));
-  return item;
+  return Object.assign(item, {load});
+}
+
+// Load further pages of items, until there are as many entries as the user had opened.
+async function extend(items, length) {
+  while (items.at(-1).load && items.length - 1 < length) items.push(...await items.pop().load());
+  return items;
 }
 
 async function loadPage(place, dir, after) {
@@ -116,18 +123,17 @@ function open(root, context) {
   const finder = input('q', {type: 'search', 'aria-label': 'Search the names', placeholder: 'Search'});
   const crumbs = h('nav.crumbs', {'aria-label': 'Directory', tabindex: -1}), actions = toolbar();
   const [list, detail] = [h('ul.entries', {id: 'entries'}), h('div.stack', {id: 'entry'})];
-  const onSearch = () => { location.hash = '#/keys?' + query({space: chooser.value, q: encodeText(finder.value)}); };
+  const onSearch = () => refresh('#/keys?' + query({space: chooser.value, q: encodeText(finder.value)}));
   let listed, params;
 
-  // Show the state after a change, at another address if one is given.
+  // Show the present state, at another address if one is given.
   function refresh(hash = location.hash) {
     if (!root.isConnected) return;
-    listed = null;
     if (hash === location.hash) onRoute(params);
     else location.hash = hash;
   }
 
-  async function showList(place, dir, q) {
+  function showLocation(place, dir, q) {
     const {space} = place, parts = dir ? dir.split('/') : [];
     // The link that had the focus is about to be removed.
     if (list.contains(document.activeElement) || crumbs.contains(document.activeElement)) crumbs.focus();
@@ -136,26 +142,40 @@ function open(root, context) {
       parts.map((part, i) => [' / ', h('a.name', {href: keyLink(space, parts.slice(0, i + 1).join('/'))}, showPath(part))]));
     fill(actions, place.canWrite && [space !== 'blobs' && button('New key', () => create(place, dir), '.small'),
       button('Upload', () => upload(place, dir), '.small')]);
-    await present(list, async () => q ? search(place, q) : await loadPage(place, dir).catch(ignoring('TALLY_ENOTFOUND')) ??
-      empty('No such directory', 'It may have been deleted or renamed.'));
+    fill(list, loading());
   }
 
-  async function onRoute(next) {
+  function markCurrent(parent) {
+    for (const a of parent.querySelectorAll('a')) a.setAttribute('aria-current', a.hash === location.hash);
+    return parent;
+  }
+
+  // The old items remain meanwhile, so that the user's place in a long list is not lost.
+  async function loadList(place, dir, q) {
+    const token = list.token = {}, length = markCurrent(list).querySelectorAll('a').length;
+    const first = q ? search(place, q) : loadPage(place, dir).catch(ignoring('TALLY_ENOTFOUND'));
+    const items = await first.then(page => extend([page ?? empty('No such directory', 'It may have been deleted or renamed.')].flat(), length))
+      .catch(failure);
+    if (token !== list.token) return;
+    const focused = list.contains(document.activeElement) && document.activeElement;
+    update(list, [...markCurrent(h('ul', {}, items)).children]);
+    if (focused) ([...list.querySelectorAll('a, button')].find(e => e.hash === focused.hash) ?? crumbs).focus({preventScroll: true});
+  }
+
+  function onRoute(next) {
     const {q, key, dir = q || !key ? '' : parentOf(key)} = params = next;
     const space = chooser.value = Object.hasOwn(SPACES, next.space) ? next.space : 'keys';
     const place = {...context, space, refresh}, listing = query({space, dir, q});
     present(detail, async () => key ? loadEntry(place, key) : showDirectory(place, dir))
       .then(() => key && detail.offsetTop > list.offsetTop && detail.scrollIntoView());
-    if (listed !== listing) {
-      listed = listing;
-      await showList(place, dir, q);
-    }
-    for (const a of list.querySelectorAll('a')) a.setAttribute('aria-current', a.hash === location.hash);
+    if (listed !== listing) showLocation(place, dir, q);
+    listed = listing;
+    loadList(place, dir, q);
   }
 
   root.append(h('div.browser', {}, h('section.card', {}, form('.toolbar', onSearch, chooser, finder),
     h('div.location', {}, crumbs, actions), list), detail));
-  return {onRoute};
+  return {onRoute, onReconnect: refresh};
 }
 
 export default {title: 'Keys', open};
