@@ -46,6 +46,8 @@ def sequences(name, refusals=REFUSALS):
 class Proxy(http.server.ThreadingHTTPServer):
     """Forwards to the URL of a node. Writes whose target contains `marker` meet the fates."""
 
+    request_queue_size = 128
+
     def __init__(self, sandbox, url):
         super().__init__(("127.0.0.1", 0), Handler)
         self.target, self.url = url.removeprefix("http://"), f"http://127.0.0.1:{self.server_port}"
