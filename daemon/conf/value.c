@@ -392,7 +392,9 @@ int conf_set(struct conf *c, enum conf_id id, const char *text,
 	if (kind != CONF_KIND_SECRET && !conf_is_plain(text))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be UTF-8 without control characters");
-	if (id == CONF_LISTEN_ALLOW && !*text && source != CONF_FROM_DEFAULT)
+	/* In a file, [] is the default that --check-config prints. Elsewhere,
+	 * it is an unset variable. */
+	if (id == CONF_LISTEN_ALLOW && !*text && source > CONF_FROM_FILE)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "is empty; list the clients, or write 0.0.0.0/0,::/0 to admit all");
 	if (kind == CONF_KIND_ADDR || kind == CONF_KIND_ADDRS)

@@ -195,10 +195,9 @@ def test_the_root_has_an_explicit_name(node):
 
 def test_an_empty_list_does_not_admit_every_client(sandbox, node):
     assert "0.0.0.0/0" in node.tally("config", "listen.allow", "", status=(1, 2)).err
-    conf = sandbox.write("tally.yaml", "listen: {allow: []}")
-    for options, env in ([], {"TALLY_LISTEN_ALLOW": ""}), (["-c", conf], {}):
-        result = run("tallyd", "--check-config", "-D", sandbox.dir / "data", *options, env=env, status=2)
-        assert "0.0.0.0/0" in result.err
+    result = run("tallyd", "--check-config", "-D", sandbox.dir / "data",
+                 env={"TALLY_LISTEN_ALLOW": ""}, status=2)
+    assert "0.0.0.0/0" in result.err
 
 
 @pytest.mark.parametrize("start, status", [("", 0), ("\ufeff# a\n", 0), ("\ufeff", 1), (" export ", 1)])
