@@ -37,7 +37,7 @@ def test_the_readme_runs_on_a_remote_mount_of_an_upgraded_cluster(sandbox, old):
 
     for node in cluster:
         node.stop()
-        del node.env["PATH"]
+        node.env = {"PATH": f"{BUILD}:/usr/bin:/bin"}
         node.start()
         assert (BUILD / "tallyd").samefile(f"/proc/{node.pid}/exe")
         cluster.wait_for_voters()
