@@ -386,6 +386,36 @@ void undo_explain_incomplete(const struct cmd *cmd,
 	tally_buf_fini(&undo);
 }
 
+int undo_check_skipped(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, struct tally_errmsg *msg)
+{
+	const uint64_t count = s->n[UNDO_F_CONFLICTS];
+	struct tally_errmsg first = {"a preview shows what remains"};
+	struct tally_buf undo = tally_buf(SIZE_MAX);
+
+	if (!count || cmd->undo.policy == UNDO_SKIP)
+		return 0;
+	/* Only a conflict that a batch has found is in the summary. */
+	if (s->n[UNDO_F_CONFLICT])
+		(void)tally_fail(&first, 0, "%s%s%.*s %s",
+		    count == 1 ? "" : "for example, ", name_prefix(s),
+		    MIN(s->path_len, SHOWN_PATH_MAX), (const char *)s->path,
+		    conflicts[s->n[UNDO_F_CONFLICT]].cause);
+	if (revision)
+		undo_format(cmd, s, revision, NULL, &undo);
+	(void)tally_fail(msg, 0,
+	    "not restored: %" PRIu64
+	    " entr%s that had a conflict after the revert began (%s); "
+	    "%" PRIu64 " others were reverted%s%.*s%s",
+	    count, count == 1 ? "y" : "ies", first.text, undo_changes(s),
+	    undo.len ? ", and `" : "", (int)undo.len,
+	    undo.len ? (const char *)undo.p : "",
+	    undo.len ? "` undoes them" : "");
+	tally_buf_fini(&undo);
+	/* After TALLY_ECOMPARE, a client reports that nothing has changed. */
+	return TALLY_EPRECOND;
+}
+
 /* Name the first entry that a batch has left alone, which no list has. */
 static void put_late_conflict(
     const struct undo_summary *s, struct json_writer *out)

@@ -51,6 +51,10 @@ void undo_format(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct tally_buf *text);
 /* Add a warning to a preview if one step changes too many entries or bytes. */
 void undo_put_pause(uint64_t entries, uint64_t bytes, struct json_writer *out);
+/* Fail with TALLY_EPRECOND if a finished revert has left entries that the
+ * client did not ask to skip. revision is 0 if it has changed nothing. */
+int undo_check_skipped(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Describe a restore that has left lost_chunks unreadable, with the command
  * that undoes it. out is unchanged if there are none. */
 void undo_explain_incomplete(const struct cmd *cmd,

@@ -331,8 +331,28 @@ def test_a_resumed_revert_spares_what_has_happened_since(sandbox, small, policy)
     interrupt_revert(sandbox, small, *command)
     write(small.api, {f"d/{2 * PAIRS - 1}": None, "d/theirs": "new"})  # the first was back already
     small.tally("revert", "d", write(small.api, {"d/slip": "1"}), "--exact", "--yes", on_socket=True)
-    assert "1 entries that have a conflict" in small.tally(*command, on_socket=True).out
+    assert "not restored" not in small.tally(*command, on_socket=True).out
     assert sorted(contents(small)) == [*(f"d/{n:03}" for n in range(2 * PAIRS - 1)), "d/theirs"]
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize("policy", [[], ["--force"], ["--skip-conflicts"]])
+def test_a_revert_fails_if_it_leaves_an_entry_unasked(sandbox, small, policy, is_interrupted):
+    before = fill(small.api, "old", 2 * PAIRS)
+    last = fill(small.api, "bad", 2 * PAIRS)
+    command = "revert", "d", "--since", before, *policy, "--yes"
+    if is_interrupted:
+        interrupt_revert(sandbox, small, *command)
+        write(small.api, {"d/000": "bad, and more"})
+    revert = start_tally(sandbox, {"TALLY_SOCKET": small.socket}, *command)
+    if not is_interrupted:
+        await_batch(revert, small, last)
+        write(small.api, {"d/000": "bad, and more"})  # the last batch has it
+    output = revert.communicate()[0]
+    assert "not restored: 1 entr" in output and revert.returncode == (policy != ["--skip-conflicts"]), output
+    assert list(contents(small).values()) == ["bad, and more"] + ["old"] * (2 * PAIRS - 1)
+    run_undo(small, output.replace(" --yes", " --skip-conflicts --yes"))
+    assert "old" not in contents(small).values()
 
 
 @pytest.mark.parametrize("scope", ["d", "--all-tenants"])
@@ -473,8 +493,11 @@ class Campaign:
             goal.update(conflict if form == "skip" else {})
         mistake = self.state()
         env = {**self.nodes[1].remote_env(), "TALLY_URL": ",".join(node.url() for node in self.nodes)}
-        interruptions = 0
+        interruptions, has_resumed = 0, False
         while True:
+            if interruptions:
+                has_resumed |= "continuing the revert" in self.nodes[1].tally(
+                    "revert", self.top, *selection, "--dry-run").out
             start = revision(self.nodes[1])
             revert = start_tally(self.sandbox, env, "revert", self.top, *selection, "--yes")
             await_batch(revert, self.nodes[1], start)
@@ -489,10 +512,10 @@ class Campaign:
                 break
             assert revert.returncode < 0, output
         assert self.state() == {**goal, **self.foreign}
-        if revert.returncode == 0:
+        if revert.returncode == 0 or "not restored" in output:
             run_undo(self.nodes[1], output.replace(" --yes", " --skip-conflicts --yes"))
             assert self.state() == {**mistake, **self.foreign}
-        return "continuing the revert" in output
+        return has_resumed or "continuing the revert" in output
 
     def wait_until_idle(self, env):
         key = Path(env["TALLY_KEY"]).read_text().strip()

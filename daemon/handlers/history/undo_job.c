@@ -1092,6 +1092,9 @@ static int run_steps(struct run *r)
 	if (r->expired.has_need && (err || u->is_dry_run))
 		restore_advise(
 		    u->host, &r->expired.need, &u->job.progress, r->msg);
+	if (!err && !u->is_dry_run && !u->is_outside)
+		err = undo_check_skipped(
+		    r->cmd, &r->preview.summary, u->revision, r->msg);
 	if (!err)
 		err = check_expired(r);
 	if (err || u->is_outside)

@@ -684,6 +684,13 @@ static int check_after_base(struct undo_plan *p, struct undo_item *i)
 				   !(i->flags & UNDO_OVERTAKEN);
 			continue;
 		}
+		/* A file that was reverted before another client changed it has
+		 * not been left out. A directory's entries may still be. */
+		if (c.command != CMD_REVERT && has_own && !has_reverts &&
+		    c.before.kind != TALLY_KIND_DIR) {
+			err = TALLY_ENOTFOUND;
+			break;
+		}
 		if (c.command != CMD_REVERT) {
 			i->flags |= UNDO_OVERTAKEN;
 			return 0;
