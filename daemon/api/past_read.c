@@ -143,17 +143,21 @@ int past_read_fail(struct request *r, struct store_txn *t,
 	    (int)path.len, text, s->past->revision);
 }
 
-/* Report whether the listing would have shown the path of a gap. */
-static bool lists_path(struct request *r, struct tally_bytes path)
+/* Report whether the listing of dir would have shown the path of a gap, which
+ * the client may know as shown. */
+static bool lists_path(struct request *r, struct tally_bytes dir,
+    struct tally_bytes path, struct tally_bytes shown)
 {
-	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
-
-	return (r->args.target->type == ARG_PATH
-		       ? tally_bytes_eq(dir, r->args.path)
-		       : tally_bytes_starts(path, r->args.path)) &&
-	       tally_bytes_starts(path, r->client.caller.prefix) &&
-	       !query_access_listed(r->view.txn, &r->view.scope,
-		   &r->client.caller, path, r->args.path.len);
+	if (query_access_listed(r->view.txn, &r->view.scope, &r->client.caller,
+		path, r->args.path.len))
+		return false;
+	if (r->args.target->type == ARG_PATH)
+		return tally_bytes_eq(
+		    tally_bytes(path.p, tally_path_parent(path)), dir);
+	/* Otherwise the client could spell out a hidden name with prefixes. */
+	if (!tally_bytes_eq(shown, path) && tally_path_parent(shown) <= dir.len)
+		return true;
+	return tally_bytes_starts(path, r->args.path);
 }
 
 static void put_gap(struct tally_buf *out, struct tally_bytes path)
@@ -181,10 +185,25 @@ static int check_gaps(struct request *r)
 	if (r->args.target->type != ARG_PATH)
 		dir.len = tally_path_parent(dir);
 	if (history_gaps_until(gaps, dir) > revision)
-		return past_read_fail(r, r->view.txn, &r->view.scope, dir);
-	while (text.len <= GAPS_SHOWN_BYTES && history_gap_take(&in, &g))
-		if (g.until > revision && lists_path(r, g.path))
-			put_gap(&text, g.path);
+		return request_access(r, dir, 0) == TALLY_EACCES
+			   ? TALLY_EACCES
+			   : past_read_fail(
+				 r, r->view.txn, &r->view.scope, dir);
+	while (
+	    !err && text.len <= GAPS_SHOWN_BYTES && history_gap_take(&in, &g)) {
+		struct tally_bytes shown = g.path;
+		uint8_t buf[HISTORY_DISCLOSED_MAX];
+
+		if (g.until <= revision ||
+		    !tally_bytes_starts(g.path, r->client.caller.prefix))
+			continue;
+		err = history_disclose_gap(r->view.txn, r->view.scope.tenant,
+		    &r->client.caller, dir, buf, &shown);
+		if (!err && lists_path(r, dir, g.path, shown))
+			put_gap(&text, shown);
+		if (err == TALLY_ENOTFOUND)
+			err = 0;
+	}
 	if (text.len)
 		reply_header(r, "X-Tally-Gaps: %.*s%s",
 		    text.len > GAPS_SHOWN_BYTES ? GAPS_SHOWN_BYTES
@@ -192,7 +211,7 @@ static int check_gaps(struct request *r)
 		    (const char *)text.p,
 		    text.len > GAPS_SHOWN_BYTES ? "..." : "");
 	tally_buf_fini(&text);
-	return 0;
+	return err;
 }
 
 /* --- Points in the history */

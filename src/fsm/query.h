@@ -73,8 +73,8 @@ int query_check_mode(const struct cmd_caller *caller,
 /* Like access(2), for a caller with CMD_CALLER_CHECK_MODES: returns 0,
  * TALLY_EACCES or TALLY_ENOTFOUND. Returns 0 for any other caller. In a past
  * state, the path and its ancestors must grant the right under both the modes
- * of that time and the present ones of the same paths. A missing
- * entry passes. */
+ * of that time and the present ones of the same paths, and must pass
+ * history_check_departures. A missing entry passes. */
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
@@ -86,11 +86,6 @@ int query_access_past_component(struct store_txn *t,
  * it has supplied the first `named` bytes. Returns 0, TALLY_EACCES or a store
  * error, whether or not path exists. */
 int query_access_listed(struct store_txn *t, const struct query_scope *s,
-    const struct cmd_caller *caller, struct tally_bytes path,
-    size_t named) TALLY_MUST_CHECK;
-/* Likewise for a purged or excluded path, which stands for both namespaces. Its
- * earlier modes are unknown, so its directory must exist now. */
-int query_access_gap(struct store_txn *t, uint32_t tenant,
     const struct cmd_caller *caller, struct tally_bytes path,
     size_t named) TALLY_MUST_CHECK;
 /* Check that the caller could open an inode of the tenant, in any namespace,

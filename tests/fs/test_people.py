@@ -516,13 +516,67 @@ def test_no_report_names_a_hidden_entry(small_host, mode):
     assert not [name for name, page in pages.items() if "HIDDEN" in page]
 
 
-def test_a_purge_of_the_directory_forgets_a_secret_name(small_host):
+def head(host):
+    return host.node.api.get("history/status")["revision"]
+
+
+def past_reports(host, first, last):
+    """Return all that a user obtains about the revisions from first to last."""
+    return host.shell(ANN, f"""exec 2>&1; set +e
+        for point in $(seq {first} {last}); do
+            grep -rs . history/$point/keys/team
+            tally get --at $point team/d/f; tally dump --at $point team/; tally diff $point
+            tally list --at $point team/d/
+        done
+        tally history --all --patch --since {first}; tally history status
+        tally revert team --since {first} --force --dry-run; :""").out
+
+
+@pytest.mark.parametrize("reuse", [":", "mkdir -p d; echo new >d/f; chmod 666 d/f"])
+@pytest.mark.parametrize("closing", ["chmod 600 d/f", "chmod 700 d", "sed -i s/HIDDEN/x/ d/f; chmod 600 d/f"])
+def test_removing_or_renaming_a_private_file_reveals_nothing(small_host, closing, reuse):
     host = small_host()
-    host.shell("root", "mkdir -m 700 keys/team/old; echo 1 >keys/team/old/HIDDEN; rm -r keys/team/old")
-    assert "give its directory" in host.node.tally("history", "purge", "team/old/HIDDEN", "--yes").out
-    host.node.tally("history", "purge", "team/old", "--yes")
-    reports = host.shell(ANN, "mkdir keys/team/old; tally history status; tally history 2>&1").out
-    assert "team/old" in reports and "HIDDEN" not in reports
+    for leaving in "rm d/f; chmod 755 d", "mkdir -m 700 e; mv d/f e; chmod 755 d", "rm -r d", "mv d e":
+        first = head(host)
+        host.shell("root", f"""cd keys/team; mkdir d; echo HIDDEN >d/f; chmod 666 d/f; echo public >p
+            {closing}; {leaving}; {reuse}; rm p""")
+        reports = past_reports(host, first, head(host))
+        assert "public" in reports and "HIDDEN" not in reports, leaving
+        for point in range(first, head(host)):
+            host.shell(ANN, f"tally revert team/d --since {point} --force --skip-conflicts --yes || :")
+            assert "HIDDEN" not in host.shell(ANN, "grep -rs . keys/team || :").out, leaving
+        host.shell("root", "rm -rf keys/team/*")
+        host.node.tally("history", "purge", "/", "--yes")
+
+
+def test_a_user_reads_and_reverts_her_own_removed_files(small_host):
+    """Even if they were closed to her, and another user's private file has had the path since."""
+    host = small_host()
+    host.shell(ANN, "mkdir -m 700 keys/team/d; echo mine >keys/team/d/f; echo mine >keys/team/f")
+    before = head(host)
+    host.shell(ANN, "chmod 0 keys/team/f keys/team/d/f; rm -rf keys/team/f keys/team/d")
+    host.shell(BOB, "umask 077; echo his >keys/team/f; rm keys/team/f")
+    assert host.shell(ANN, f"cd history/{before}/keys/team; cat f d/f").out == "mine\n" * 2
+    host.shell(ANN, f"tally revert team --since {before} --yes")
+    assert host.shell(ANN, "cat keys/team/f keys/team/d/f").out == "mine\n" * 2
+
+
+@pytest.mark.parametrize("verb", ["purge", "exclude"])
+@pytest.mark.parametrize("then", [":", "rmdir d", "rmdir d; mkdir d", "mv d e; mkdir d", "chmod 755 d"])
+def test_a_gap_is_reported_without_its_private_name(small_host, verb, then):
+    host = small_host()
+    first = head(host)
+    host.shell("root", "cd keys/team; mkdir -m 700 d; echo 1 >d/HIDDEN; rm d/HIDDEN")
+    host.node.tally("history", verb, "team/d/HIDDEN", "--yes")
+    host.shell("root", f"cd keys/team; {then}")
+    host.shell(ANN, "echo 1 >keys/team/ann")
+    assert "HIDDEN" not in past_reports(host, first, head(host))
+    assert "HIDDEN" in host.node.tally("history", "status").out
+    for point in range(first, head(host)):
+        right, wrong = (host.shell(ANN, f"tally list --at {point} team/d/{start} 2>&1 || :").out.replace(start, "")
+                        for start in ("HID", "XYZ"))
+        assert right == wrong
+    assert re.search(r"not covered: team/(d/)?\(hidden\)", host.shell(ANN, f"tally revert team --since {first} --yes").out)
 
 
 @pytest.mark.parametrize("client", ["user", "key"])

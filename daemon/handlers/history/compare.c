@@ -137,6 +137,18 @@ void pair_put_name(const struct pair *p, struct json_writer *out)
 	    tally_kind_name(p->has_new ? p->new.kind : p->old.kind));
 }
 
+/* Return whether an entry has left path since a past state, and was then closed
+ * to other users. */
+static bool has_left_private(struct store_txn *t,
+    const struct query_scope *scope, struct tally_bytes path, unsigned want)
+{
+	static const struct cmd_caller other = {
+	    .uid = CMD_NOBODY, .gid = CMD_NOBODY};
+
+	return scope->past && path.len &&
+	       history_check_departures(t, scope, &other, path, want);
+}
+
 bool path_is_private(struct store_txn *t, const struct query_scope *scope,
     struct tally_bytes path)
 {
@@ -146,6 +158,9 @@ bool path_is_private(struct store_txn *t, const struct query_scope *scope,
 
 		if (len && len < path.len && path.p[len] != '/')
 			continue;
+		if (has_left_private(t, scope, tally_bytes(path.p, len),
+			len < path.len ? QUERY_SEARCH : QUERY_READ))
+			return true;
 		err = query_stat(t, scope, tally_bytes(path.p, len), &attr);
 		if (err)
 			return err != TALLY_ENOTFOUND && err != TALLY_ENOTDIR;
@@ -184,22 +199,6 @@ void pair_put_patch(
 
 /* --- Gaps */
 
-/* Return the part of a gap that lies within the top, in *path. Its modes of the
- * past are unknown, so the current ones decide whether the client may
- * see it. */
-static int gap_access(const struct comparison *c, struct store_txn *t,
-    uint32_t tenant, struct tally_bytes *path)
-{
-	if (tally_path_within(c->top, *path)) {
-		*path = c->top;
-		return 0;
-	}
-	if (!tally_path_within(*path, c->top) ||
-	    !tally_bytes_starts(*path, c->caller->prefix))
-		return TALLY_EACCES;
-	return query_access_gap(t, tenant, c->caller, *path, c->top.len);
-}
-
 int compare_put_gaps(const struct comparison *c, struct store_txn *t,
     uint32_t tenant, uint64_t revision, struct json_writer *out)
 {
@@ -211,15 +210,19 @@ int compare_put_gaps(const struct comparison *c, struct store_txn *t,
 	json_array(out, "gaps");
 	in = tally_reader(w.gaps.p, w.gaps.len);
 	while (!err && revision < w.last && history_gap_take(&in, &g)) {
+		uint8_t buf[HISTORY_DISCLOSED_MAX];
+
 		if (g.until <= revision)
 			continue;
-		err = gap_access(c, t, tenant, &g.path);
+		err = history_disclose_gap(
+		    t, tenant, c->caller, c->top, buf, &g.path);
 		if (err) {
-			err = err == TALLY_EACCES ? 0 : err;
+			err = err == TALLY_ENOTFOUND ? 0 : err;
 			continue;
 		}
 		json_object(out, NULL);
-		json_bytes(out, "path", g.path);
+		json_bytes(out, "path",
+		    tally_path_within(c->top, g.path) ? c->top : g.path);
 		if (g.until != HISTORY_EXCLUDED)
 			json_u64(out, "until_revision", g.until);
 		json_end(out);

@@ -21,25 +21,22 @@ enum {
 
 /* --- Status */
 
-static bool may_see(struct request *r, struct tally_bytes path)
-{
-	const struct tally_bytes prefix = r->client.caller.prefix;
-
-	if (!tally_bytes_starts(path, prefix))
-		return !path.len || tally_path_under(prefix, path);
-	return !query_access_gap(
-	    r->view.txn, r->view.scope.tenant, &r->client.caller, path, 0);
-}
-
-static void put_gaps(struct request *r, const struct history_window *w)
+static int put_gaps(struct request *r, const struct history_window *w)
 {
 	struct tally_reader in = tally_reader(w->gaps.p, w->gaps.len);
 	struct history_gap g;
 
 	json_array(&r->json, "gaps");
 	while (history_gap_take(&in, &g)) {
-		if (g.until <= w->first || !may_see(r, g.path))
+		uint8_t buf[HISTORY_DISCLOSED_MAX];
+		const int err =
+		    history_disclose_gap(r->view.txn, r->view.scope.tenant,
+			&r->client.caller, tally_bytes_str(""), buf, &g.path);
+
+		if (g.until <= w->first || err == TALLY_ENOTFOUND)
 			continue;
+		if (err)
+			return err;
 		json_object(&r->json, NULL);
 		json_bytes(&r->json, "path", g.path);
 		json_bool(&r->json, "excluded", g.until == HISTORY_EXCLUDED);
@@ -48,6 +45,7 @@ static void put_gaps(struct request *r, const struct history_window *w)
 		json_end(&r->json);
 	}
 	json_end(&r->json);
+	return 0;
 }
 
 static int put_totals(struct request *r, const struct history_state *s)
@@ -105,8 +103,9 @@ int handle_history_status(struct request *r)
 		json_time(out, "blobs_since", history_reach_ns(a->shed_ns));
 	if (a->omitted_revision > w.first)
 		json_u64(out, "omitted_revision", a->omitted_revision);
-	put_gaps(r, &w);
-	if (r->client.role == CONF_ROLE_ADMIN && request_sees_tenants(r))
+	err = put_gaps(r, &w);
+	if (!err && r->client.role == CONF_ROLE_ADMIN &&
+	    request_sees_tenants(r))
 		err = put_totals(r, &w.state);
 	return err ? err : reply_json(r);
 }
@@ -348,10 +347,6 @@ static void describe_gap(
 		    "\nbackups and the archive still hold these versions; "
 		    "so do the Raft log and free pages until `tally compact`, "
 		    "and blob chunks until they are collected (blobs.grace)");
-	/* A gap has no modes by which it could be hidden. */
-	if (g->action != HISTORY_INCLUDE && tally_path_parent(g->path))
-		tally_buf_str(out,
-		    "\nthe tenant's users can learn this path; if it is a secret, give its directory instead");
 	if (is_dry)
 		tally_buf_str(
 		    out, "\nnothing was changed; add --yes to confirm");

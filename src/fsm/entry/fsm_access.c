@@ -8,6 +8,7 @@
 #include <config.h>
 
 #include <sodium.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
@@ -72,6 +73,61 @@ static int access_check_entry(
 							     : want);
 }
 
+/* Check an entry that has left path, and its directories at that moment. */
+static int access_departed(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path,
+    const struct history_departed *d, unsigned want)
+{
+	struct history_view then = *s->past;
+	int err;
+
+	if (d->entry.uid == caller->uid)
+		return 0;
+	err = access_check_entry(caller, &d->entry, want);
+	/* The entry below this one has its directories checked. */
+	if (want == QUERY_SEARCH)
+		return err;
+	then.revision = d->revision - 1;
+	while (!err && path.len) {
+		uint8_t buf[ENTRY_KEY_MAX];
+		struct entry dir;
+
+		path.len = tally_path_parent(path);
+		err = history_get(t, &then,
+		    entry_key(buf, s->space, s->tenant, path),
+		    HISTORY_ATTRIBUTES, &dir);
+		if (!err && dir.uid != caller->uid)
+			err = access_check_entry(caller, &dir, QUERY_SEARCH);
+		if (err == TALLY_ENOTFOUND)
+			err = 0;
+	}
+	return err;
+}
+
+int history_check_departures(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct history_departures d;
+	int err;
+
+	if (s->past->ignores_departures)
+		return 0;
+	err = history_departures(t, entry_key(buf, s->space, s->tenant, path),
+	    s->past->revision, &d);
+	/* Later users of the path do not take the caller's own entry away. */
+	if (err || (d.count && d.all[0].entry.uid == caller->uid))
+		return err;
+	/* An entry's successors count, because an editor replaces a file.
+	 * Without a record, there was at most an implicit directory. */
+	for (unsigned i = 0; !err && i < d.count; i++)
+		if (d.existed || d.all[i].entry.kind == TALLY_KIND_DIR)
+			err = access_departed(
+			    t, s, caller, path, &d.all[i], want);
+	s->past->has_withheld |= err == TALLY_EACCES;
+	return err;
+}
+
 /* Without a record, the component is either missing or an implicit directory,
  * which anyone may search and list. */
 int query_access_past_component(struct store_txn *t,
@@ -92,7 +148,9 @@ int query_access_past_component(struct store_txn *t,
 		err = history_get(t, s->past, key, HISTORY_ATTRIBUTES, &e);
 	if (!err)
 		err = access_check_entry(caller, &e, want);
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	if (!err || err == TALLY_ENOTFOUND)
+		err = history_check_departures(t, s, caller, path, want);
+	return err;
 }
 
 static int access_past(struct store_txn *t, const struct query_scope *s,
@@ -152,26 +210,97 @@ int query_access_listed(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-int query_access_gap(struct store_txn *t, uint32_t tenant,
-    const struct cmd_caller *caller, struct tally_bytes path, size_t named)
+/* Check that the caller may know the last name in path, which leads to a gap.
+ * The modes that protected a purged name are unknown, so the caller must have
+ * supplied it or be able to find it now. Its directory must not have been
+ * closed to the caller either, or the reply would confirm a guess. oldest is
+ * the beginning of the window. A gap stands for both namespaces. */
+static int access_gap_name(struct store_txn *t, struct history_view *oldest,
+    const struct cmd_caller *caller, struct tally_bytes path, bool is_supplied)
 {
 	static const enum tally_space spaces[] = {
 	    TALLY_SPACE_KEYS, TALLY_SPACE_BLOBS};
 	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
-	bool has_dir = false;
+	bool is_known = is_supplied;
 
 	for (size_t i = 0; i < sizeof(spaces) / sizeof(*spaces); i++) {
-		const struct query_scope s = {
-		    .space = spaces[i], .tenant = tenant};
-		int err = query_access_listed(t, &s, caller, path, named);
+		const struct query_scope now = {
+		    .space = spaces[i], .tenant = oldest->tenant};
+		struct query_scope then = now;
+		struct tally_attr unused;
+		int err;
 
+		then.past = oldest;
+		err = query_access_past_component(t, &then, caller, dir,
+		    is_supplied ? QUERY_SEARCH : QUERY_READ | QUERY_SEARCH);
 		if (!err)
-			err = query_access(t, &s, caller, dir, QUERY_READ);
+			err = query_stat(t, &now, path, &unused);
 		if (err && err != TALLY_ENOTFOUND)
 			return err;
-		has_dir |= !err;
+		is_known |= !err;
 	}
-	return has_dir ? 0 : TALLY_EACCES;
+	return is_known ? 0 : TALLY_EACCES;
+}
+
+/* Check each name in a gap's path. *out_known is the length of the part that
+ * has passed, with its final slash. */
+static int access_gap_names(struct store_txn *t, uint32_t tenant,
+    const struct cmd_caller *caller, struct tally_bytes top,
+    struct tally_bytes path, size_t *out_known)
+{
+	struct history_view oldest = {0};
+	struct history_window w;
+	int err = history_window(t, tenant, &w);
+
+	*out_known = 0;
+	if (!err)
+		err = history_view_open(t, tenant, w.first, &oldest);
+	for (size_t len = 1; !err && len <= path.len; len++) {
+		const struct tally_bytes part = {path.p, len};
+		const bool is_supplied = *out_known < top.len;
+
+		if (len < path.len && path.p[len] != '/')
+			continue;
+		err = access_gap_name(t, &oldest, caller, part, is_supplied);
+		if (!err && is_supplied && !tally_path_within(top, part))
+			err = TALLY_ENOTFOUND;
+		if (!err)
+			*out_known = len + 1;
+	}
+	history_view_close(&oldest);
+	return err;
+}
+
+static bool paths_overlap(struct tally_bytes a, struct tally_bytes b)
+{
+	return tally_path_within(a, b) || tally_path_within(b, a);
+}
+
+int history_disclose_gap(struct store_txn *t, uint32_t tenant,
+    const struct cmd_caller *caller, struct tally_bytes top,
+    uint8_t buf[HISTORY_DISCLOSED_MAX], struct tally_bytes *path)
+{
+	const struct tally_bytes prefix = caller->prefix;
+	const struct tally_bytes home = {prefix.p, tally_path_parent(prefix)};
+	const struct tally_bytes hidden = tally_bytes_str(HISTORY_HIDDEN_NAME);
+	size_t known;
+	int err;
+
+	if (!tally_bytes_starts(*path, prefix) &&
+	    !tally_path_within(home, *path))
+		return TALLY_ENOTFOUND;
+	if (!(caller->flags & CMD_CALLER_CHECK_MODES) || !path->len)
+		return paths_overlap(*path, top) ? 0 : TALLY_ENOTFOUND;
+	if (tally_path_under(home, top))
+		top = home;
+	err = access_gap_names(t, tenant, caller, top, *path, &known);
+	/* TALLY_ERANGE means that a directory lies in another gap. */
+	if (err != TALLY_EACCES && err != TALLY_ERANGE)
+		return err;
+	memcpy(buf, path->p, known);
+	memcpy(buf + known, hidden.p, hidden.len);
+	*path = tally_bytes(buf, known + hidden.len);
+	return 0;
 }
 
 /* Check the modes that the file and its directories had at its removal. */

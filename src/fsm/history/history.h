@@ -94,6 +94,11 @@ struct history_view {
 	size_t access_steps;    /* entries that query_access has examined */
 	struct tally_buf voids; /* private: the ranges that were passed over */
 
+	/* The caller may set this to omit history_check_departures, which sets
+	 * has_withheld whenever it refuses. */
+	bool ignores_departures;
+	bool has_withheld;
+
 	/* While the caller sets this, all lookups must use one transaction that
 	 * does not change. They then read a tenant's window only once. */
 	bool is_frozen;
@@ -127,6 +132,25 @@ int history_get(struct store_txn *t, struct history_view *v,
 int history_departure(struct store_txn *t, struct tally_bytes key, uint64_t ino,
     struct history_id from, struct history_change *out) TALLY_MUST_CHECK;
 
+enum { HISTORY_DEPARTURES_MAX = 16 };
+
+/* The entries that have left a path after a revision, each as it was when it
+ * was removed, renamed or replaced. Only their attributes are valid. */
+struct history_departures {
+	bool existed; /* the path had a record at that revision */
+	unsigned count;
+	struct history_departed {
+		uint64_t revision;
+		struct entry entry;
+	} all[HISTORY_DEPARTURES_MAX + 1];
+};
+
+/* Get the first HISTORY_DEPARTURES_MAX of them in order, and also the last if
+ * the path is now vacant. The limit bounds the cost for a file that is replaced
+ * every second. The revision must lie in the window. */
+int history_departures(struct store_txn *t, struct tally_bytes key,
+    uint64_t revision, struct history_departures *out) TALLY_MUST_CHECK;
+
 /* A cursor over the entry keys that begin with a prefix, in the current or a
  * past state. It passes over gaps. The members are private. */
 struct history_iter {
@@ -156,6 +180,31 @@ int history_iter_next(
 /* Get the record at the cursor, as by history_get. */
 int history_iter_entry(struct history_iter *it, enum history_detail detail,
     struct entry *out) TALLY_MUST_CHECK;
+
+/* --- access, with the other permission checks in fsm_access.c */
+
+struct cmd_caller;
+struct query_scope;
+
+/* Check the modes with which entries have left path since the state s->past,
+ * and those of their directories then, so that removing or renaming a private
+ * entry does not reveal its earlier versions. An owner passes, who could have
+ * changed the mode. want and the result are as for query_access. */
+int history_check_departures(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path,
+    unsigned want) TALLY_MUST_CHECK;
+
+#define HISTORY_HIDDEN_NAME "(hidden)"
+enum { HISTORY_DISCLOSED_MAX = TALLY_PATH_MAX + sizeof(HISTORY_HIDDEN_NAME) };
+
+/* Prepare the *path of a gap for a caller that has supplied the path top. If
+ * the caller may not learn all of it, replace the rest with
+ * HISTORY_HIDDEN_NAME, in buf. Fails with TALLY_ENOTFOUND if the gap lies
+ * outside top or the caller's prefix. */
+int history_disclose_gap(struct store_txn *t, uint32_t tenant,
+    const struct cmd_caller *caller, struct tally_bytes top,
+    uint8_t buf[HISTORY_DISCLOSED_MAX],
+    struct tally_bytes *path) TALLY_MUST_CHECK;
 
 /* --- changes */
 

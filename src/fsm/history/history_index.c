@@ -114,6 +114,13 @@ int history_index_find(struct history_index *x, struct history_id id)
 	return move_to(x, i);
 }
 
+int history_index_last(struct history_index *x)
+{
+	const int err = load_open(x);
+
+	return err ? err : move_to(x, x->pack.count - 1);
+}
+
 int history_index_next(struct history_index *x)
 {
 	if (x->is_open || x->position + 1 < x->pack.count)

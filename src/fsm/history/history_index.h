@@ -57,6 +57,7 @@ int history_index_next_path(struct history_index *x) TALLY_MUST_CHECK;
 /* Move to the first version with at least this ID. */
 int history_index_find(
     struct history_index *x, struct history_id id) TALLY_MUST_CHECK;
+int history_index_last(struct history_index *x) TALLY_MUST_CHECK;
 int history_index_next(struct history_index *x) TALLY_MUST_CHECK;
 int history_index_prev(struct history_index *x) TALLY_MUST_CHECK;
 /* Get the change of x->at, which must lie after the floor. */

@@ -236,6 +236,64 @@ int history_departure(struct store_txn *t, struct tally_bytes key, uint64_t ino,
 	return err;
 }
 
+/* Get the first change from id on with which an entry leaves the path. last is
+ * the last change of the path. */
+static int departure_next(struct history_index *x, struct history_id id,
+    const struct history_change *last, struct history_change *out)
+{
+	int err = history_index_find(x, id);
+
+	while (!err && x->at.image == HISTORY_ABSENT)
+		err = history_index_next(x);
+	if (!err)
+		err = history_index_change(x, out);
+	if (err || is_departure(out))
+		return err;
+	/* A directory that was emptied and removed needs no search. */
+	if (is_departure(last) && last->before.ino == out->before.ino) {
+		*out = *last;
+		return 0;
+	}
+	return history_departure(x->txn, x->key, out->before.ino, out->id, out);
+}
+
+static void departure_add(
+    const struct history_change *c, struct history_departures *out)
+{
+	struct history_departed *d = &out->all[out->count++];
+
+	d->revision = c->id.revision;
+	change_attributes(c, &d->entry);
+}
+
+int history_departures(struct store_txn *t, struct tally_bytes key,
+    uint64_t revision, struct history_departures *out)
+{
+	struct history_id next = {revision + 1, 0};
+	struct history_change c, last = {0};
+	struct history_index x;
+	int err = history_index_get(t, key, &x);
+
+	out->count = 0;
+	if (!err)
+		err = history_index_find(&x, next);
+	out->existed = !err && x.at.image != HISTORY_ABSENT;
+	if (!err)
+		err = history_index_last(&x);
+	if (!err && x.at.image != HISTORY_ABSENT)
+		err = history_index_change(&x, &last);
+	while (!err && out->count < HISTORY_DEPARTURES_MAX &&
+	       !(err = departure_next(&x, next, &last, &c))) {
+		/* A directory that loses only its record does not leave. */
+		if (c.kind != HISTORY_ATTR)
+			departure_add(&c, out);
+		next = (struct history_id){c.id.revision, c.id.number + 1};
+	}
+	if (!err && is_departure(&last))
+		departure_add(&last, out);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 /* --- cursors: a merge of the current entries with the index */
 
 int history_iter_open(struct store_txn *t, struct history_view *view,

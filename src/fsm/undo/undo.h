@@ -31,6 +31,11 @@
  * changed since the preview's revision, the *base*. Until the last batch, a
  * record holds the selection and the base, so that the revert can be resumed.
  *
+ * What a command does is frozen with its log format, and cannot be corrected.
+ * A preview therefore has two further rules: history_check_departures, and the
+ * target of a directory that follows its entries (undo_plan.c). Where one of
+ * them applies, even a small revert is sent as a batch, which is the only one.
+ *
  * The functions run on the thread that owns the transaction.
  */
 #ifndef TALLY_FSM_UNDO_H
@@ -175,7 +180,7 @@ struct undo_plan {
 	 * values for cmd_batch.items. */
 	struct tally_buf batches, batch_items;
 	/* Each as be32 tenant and a struct history_gap: the gaps that overlap
-	 * the selection, and that the caller may see. */
+	 * the selection, with their paths from history_disclose_gap. */
 	struct tally_buf gaps;
 
 	/* The rest is private. */
@@ -184,6 +189,8 @@ struct undo_plan {
 	/* As requested. After a base, op has UNDO_SKIP instead. */
 	enum undo_policy policy;
 	struct undo_opts opts;
+	bool is_preview;
+	bool needs_batch; /* the state machine would make another plan */
 	int64_t now_ms;
 	uint64_t disk_bytes;
 	struct query_scope scope; /* the tenant is 0 for all */

@@ -70,10 +70,11 @@ static int check_read(
 		err = undo_current(p, key, &now);
 	if (fsm_is_local(err))
 		return err;
-	return !err && was.uid == caller->uid &&
-		       (!now.exists || now.e.uid == caller->uid)
-		   ? 0
-		   : TALLY_EACCES;
+	if (err || was.uid != caller->uid ||
+	    (now.exists && now.e.uid != caller->uid))
+		return TALLY_EACCES;
+	return history_check_departures(
+	    p->txn, &then, caller, path, QUERY_READ);
 }
 
 /* Check that the caller could learn each name in a directory's path, apart from
@@ -136,19 +137,6 @@ bool undo_is_by_caller(
 	if (!c->author.key_id.len)
 		return c->author.uid == p->op.caller.uid;
 	return claim.is_set && claim.uid == p->op.caller.uid;
-}
-
-int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out)
-{
-	const struct cmd_caller *caller = &p->op.caller;
-
-	*out = tally_path_within(p->op.key, path);
-	if (*out || (!tally_bytes_starts(path, caller->prefix) &&
-			!is_above_prefix(p, path)))
-		return 0;
-	return granted(query_access_gap(p->txn, p->scope.tenant, caller, path,
-			   p->op.key.len),
-	    out);
 }
 
 /* --- temporary files */

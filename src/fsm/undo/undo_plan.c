@@ -802,6 +802,7 @@ static int plan(struct undo_plan *p)
 
 	if (err || undo_is_refused(p) || !p->count)
 		return err;
+	p->needs_batch = p->views[0].has_withheld;
 	for (size_t i = 0; !err && i < p->count; i++)
 		err = compare(p, &p->items[i]);
 	for (size_t i = 0; !err && p->policy == UNDO_FORCE && i < p->count; i++)
@@ -815,16 +816,19 @@ static int plan(struct undo_plan *p)
 	return err || undo_is_refused(p) ? err : undo_check_totals(p);
 }
 
-int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
-    uint64_t disk_bytes, struct undo_opts opts, struct undo_plan *out)
+/* opts is NULL unless this is a preview. */
+static int make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint64_t disk_bytes, const struct undo_opts *opts, struct undo_plan *out)
 {
 	int err = 0;
 
 	*out = (struct undo_plan){.txn = t,
 	    .op = *op,
-	    .opts = opts,
+	    .opts = opts ? *opts : (struct undo_opts){0},
+	    .is_preview = opts,
 	    .now_ms = now_ms,
 	    .disk_bytes = disk_bytes};
+	out->views[0].ignores_departures = !out->is_preview;
 	tally_buf_init(&out->batches, SIZE_MAX);
 	tally_buf_init(&out->batch_items, SIZE_MAX);
 	tally_buf_init(&out->changes, SIZE_MAX);
@@ -856,8 +860,13 @@ int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint64_t disk_bytes, struct undo_plan *out)
 {
-	return undo_plan_preview(
-	    t, op, now_ms, disk_bytes, (struct undo_opts){0}, out);
+	return make(t, op, now_ms, disk_bytes, NULL, out);
+}
+
+int undo_plan_preview(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint64_t disk_bytes, struct undo_opts opts, struct undo_plan *out)
+{
+	return make(t, op, now_ms, disk_bytes, &opts, out);
 }
 
 void undo_plan_fini(struct undo_plan *p)

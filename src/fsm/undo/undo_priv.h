@@ -187,8 +187,6 @@ int undo_may_see(
 /* Return true if the caller's user has made a change, or is claimed to have. */
 bool undo_is_by_caller(
     const struct undo_plan *p, const struct history_change *c);
-/* Like undo_may_see, for the path of a gap. */
-int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out);
 /* Check whether a change is the half of a rename that concerns the temporary
  * file of an editor, which saved the file that a revert names. */
 int undo_is_temporary(struct undo_plan *p, uint32_t tenant,

@@ -33,6 +33,7 @@ struct selection {
 	uint32_t tenant;
 	struct history_window window;
 	uint64_t renames_revision; /* the last one whose renames are marked */
+	bool knows_gap; /* the caller may know that the scope lies in one */
 };
 
 static const struct tally_bytes none = {NULL, 0};
@@ -112,14 +113,17 @@ static int record_gaps(struct selection *s, uint64_t first)
 
 	put_be32(tenant, s->tenant);
 	while (!err && history_gap_take(&in, &gap)) {
-		bool is_visible = false;
+		uint8_t buf[HISTORY_DISCLOSED_MAX];
 
-		if (gap.until >= first &&
-		    (tally_path_within(gap.path, p->op.key) ||
-			tally_path_within(p->op.key, gap.path)))
-			err = undo_may_see_gap(p, gap.path, &is_visible);
-		if (!is_visible)
+		if (gap.until < first)
 			continue;
+		err = history_disclose_gap(p->txn, s->tenant, &p->op.caller,
+		    p->op.key, buf, &gap.path);
+		if (err) {
+			err = err == TALLY_ENOTFOUND ? 0 : err;
+			continue;
+		}
+		s->knows_gap |= tally_path_within(p->op.key, gap.path);
 		tally_buf_put(&p->gaps, tenant, sizeof(tenant));
 		history_gap_put(&gap, &p->gaps);
 	}
@@ -301,10 +305,12 @@ static int check_complete(
 
 	if (err)
 		return err;
+	/* Only "no match" does not confirm a guess at a purged name. */
+	if (s->plan->is_preview && !s->marks.len && !s->knows_gap)
+		return 0;
 	/* The first change that is listed would not be the first one. */
 	if ((op->undo.first || !s->marks.len) &&
-	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
-	    s->plan->gaps.len)
+	    history_gaps_until(s->window.gaps, op->key) >= lowest)
 		return undo_refuse(s->plan, UNDO_IN_GAP);
 	/* The others would be undone, and this one would remain in effect. */
 	if (has_foreign && s->marks.len && !undo_is_refused(s->plan))

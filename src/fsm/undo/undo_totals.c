@@ -508,7 +508,8 @@ int undo_check_totals(struct undo_plan *p)
 
 	if (err || !p->opts.batch_entries || (is_small && undo_is_refused(p)))
 		return err;
-	if (is_small && is_quick_to_select(p) && !undo_base(p))
+	if (is_small && is_quick_to_select(p) && !undo_base(p) &&
+	    !p->needs_batch)
 		return 0;
 	if (is_small && ((err = check_as(p, ONE_BATCH)) || !undo_is_refused(p)))
 		return err;

@@ -323,7 +323,7 @@ START_TEST(a_purged_path_cannot_be_restored)
 }
 END_TEST
 
-START_TEST(a_gap_is_shown_only_to_a_caller_who_could_list_it)
+START_TEST(a_gap_is_named_only_to_a_caller_who_can_find_it)
 {
 	(void)make(CMD_MKDIR, "closed", OTHER, GROUP, 0700);
 	(void)make(CMD_MKDIR, "app", OTHER, GROUP, 0755);
@@ -332,7 +332,17 @@ START_TEST(a_gap_is_shown_only_to_a_caller_who_could_list_it)
 	gap(HISTORY_EXCLUDE, "missing/c");
 	caller = user;
 	(void)revert_since("", 1);
+	ck_assert_str_eq(gaps, "closed/(hidden);app/(hidden);(hidden);");
+	(void)revert_since("app/b", 1);
 	ck_assert_str_eq(gaps, "app/b;");
+	(void)revert_since("app/other", 1);
+	ck_assert_str_eq(gaps, "");
+	caller = (struct cmd_caller){0};
+	(void)set("app/b", "1");
+	(void)set("closed/a", "1");
+	caller = user;
+	(void)revert_since("", 1);
+	ck_assert_str_eq(gaps, "closed/(hidden);app/b;(hidden);");
 	caller = api_key;
 	gap(HISTORY_EXCLUDE, "app");
 	(void)revert_since("", 1);
@@ -428,7 +438,7 @@ int main(void)
 	    an_api_key_reverts_only_within_its_prefix,
 	    a_key_does_not_see_what_was_cleared_before_its_creation,
 	    a_purged_path_cannot_be_restored,
-	    a_gap_is_shown_only_to_a_caller_who_could_list_it,
+	    a_gap_is_named_only_to_a_caller_who_can_find_it,
 	    a_rename_into_a_gap_is_not_undone,
 	    a_restore_without_a_tenant_covers_all,
 	    a_restore_finds_a_change_after_very_many_others};
