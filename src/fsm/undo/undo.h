@@ -141,12 +141,16 @@ struct undo_item {
 	/* The rest is private. */
 	uint16_t flags;
 	uint8_t privacy; /* of a directory; see undo_plan.c */
+	bool has_target; /* although it is no longer UNDO_SELECTED */
 	uint32_t parent; /* indexes of items */
 	uint32_t group;
 	uint32_t from;   /* the one that has the wanted entry's inode now */
 	uint32_t to;     /* the reverse */
 	uint32_t family; /* index in undo_plan.links, with UNDO_LINKED */
 	uint32_t copy;   /* 1 + its offset in undo_plan.copies, or 0 */
+	/* Of an ancestor that is to remain without a record: a revision at
+	 * which it was an implicit directory. */
+	uint64_t implicit_at;
 };
 
 /* A revert that writes more, with its history, is divided. */

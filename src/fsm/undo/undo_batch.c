@@ -284,13 +284,9 @@ static bool is_kept(const struct undo_item *dir, const struct undo_item *i)
 	return dir->kind_wanted || (is_listed(dir) && !i->kind_wanted);
 }
 
-void undo_batch_put(
-    struct undo_plan *p, struct undo_item *i, struct tally_buf *out)
+static void put_item(const struct undo_item *i, const struct undo_item *kept,
+    struct tally_buf *out)
 {
-	const struct undo_item *kept = undo_at(p, i->parent);
-
-	while (kept && !is_kept(kept, i))
-		kept = undo_at(p, kept->parent);
 	tally_buf_le16(out, (uint16_t)i->key.len);
 	tally_buf_put(out, i->key.p, i->key.len);
 	tally_buf_le16(out, (uint16_t)(kept ? kept->key.len : 0));
@@ -299,6 +295,42 @@ void undo_batch_put(
 			      (i->flags & UNDO_REVIVED ? ITEM_REVIVED : 0));
 	if (i->flags & UNDO_MOVED)
 		tally_buf_le32(out, i->group);
+}
+
+/* Above the UNDO_KEPT ancestor of a new entry i, a batch gives each directory
+ * the record that it had with i, which may include a selected chmod. If dir is
+ * to remain implicit instead, list it with that target. */
+static int put_implicit(struct undo_plan *p, const struct undo_item *dir,
+    const struct undo_item *i, struct tally_buf *out)
+{
+	struct entry unused;
+	int err;
+
+	if (!dir->implicit_at || dir->action || dir->conflict)
+		return 0;
+	err = history_get(p->txn, undo_view(p, 0, dir->key, i->target),
+	    dir->key, HISTORY_ATTRIBUTES, &unused);
+	if (!err)
+		put_item(&(struct undo_item){.key = dir->key,
+			     .target = dir->implicit_at},
+		    NULL, out);
+	return fsm_is_local(err) ? err : 0;
+}
+
+int undo_batch_put(
+    struct undo_plan *p, struct undo_item *i, struct tally_buf *out)
+{
+	const struct undo_item *kept = undo_at(p, i->parent);
+	int err = 0;
+
+	while (kept && !is_kept(kept, i))
+		kept = undo_at(p, kept->parent);
+	put_item(i, kept, out);
+	for (const struct undo_item *dir = kept;
+	     !err && dir && i->action == UNDO_ADD;
+	     dir = undo_at(p, dir->parent))
+		err = put_implicit(p, dir, i, out);
+	return err;
 }
 
 bool undo_batch_take(struct tally_reader *in, struct undo_item *out,

@@ -175,19 +175,42 @@ static int was_empty(struct undo_plan *p, const struct undo_item *i, bool *out)
 	return fsm_is_local(err) ? err : 0;
 }
 
-/* If a revert skips all entries of a deleted automatic directory, the directory
- * must not return either. So it, too, is only an ancestor,
- * unless it was empty. */
-static int check_follows_entries(
+static int has_current_entries(
     struct undo_plan *p, const struct undo_item *i, bool *out)
 {
-	bool is_empty = true;
+	uint8_t buf[ENTRY_KEY_MAX + 1];
+	const struct tally_bytes low = {buf, i->key.len + 1};
+	struct tally_bytes key;
+	int err;
+
+	memcpy(buf, i->key.p, i->key.len);
+	buf[i->key.len] = '/';
+	err = store_seek(p->txn, STORE_ENTRY, low, low.len, &key, NULL);
+	*out = !err;
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* If a revert skips all entries of a deleted automatic directory, the directory
+ * must not return either. So it, too, is only an ancestor, unless it was empty.
+ *
+ * The state machine then gives it the record that it had with its first entry,
+ * which may include a selected chmod. A preview retains its own target. */
+static int check_follows_entries(
+    struct undo_plan *p, struct undo_item *i, bool *out)
+{
+	bool is_empty = true, has_entries = false;
 	int err = 0;
 
 	if (p->op.type == CMD_REVERT && p->policy == UNDO_SKIP &&
 	    !undo_is_batch(p) && !i->kind_now && !(i->flags & UNDO_MOVED))
 		err = was_empty(p, i, &is_empty);
 	*out = !is_empty;
+	if (err || is_empty || !p->is_preview)
+		return err;
+	/* Other entries may have made it an implicit directory meanwhile. */
+	err = has_current_entries(p, i, &has_entries);
+	*out = i->has_target = !has_entries;
+	p->needs_batch = true;
 	return err;
 }
 
@@ -377,16 +400,21 @@ static int was_implicit(struct undo_plan *p, const struct undo_item *i,
 static int restore_parent(
     struct undo_plan *p, struct undo_item *dir, const struct undo_item *child)
 {
-	struct undo_item then = {.key = dir->key, .target = child->target};
+	struct undo_item then = {.key = dir->key,
+	    .target = dir->has_target ? dir->target : child->target};
 	bool is_undone = false;
 	struct entry e;
 	int err = undo_target(p, &then, &e);
 
+	if (err == TALLY_ENOTFOUND)
+		dir->implicit_at = then.target;
 	if (err || e.kind != TALLY_KIND_DIR)
 		return fsm_is_local(err) ? err : 0;
 	/* The record may come from a selected chmod or chown. */
 	if (p->op.type == CMD_REVERT && dir->flags & UNDO_SELECTED)
 		err = was_implicit(p, dir, dir->target, &is_undone);
+	if (is_undone)
+		dir->implicit_at = dir->target;
 	if (err || is_undone)
 		return err;
 	dir->flags &= (uint16_t) ~(UNDO_SELECTED | UNDO_EXPIRED);

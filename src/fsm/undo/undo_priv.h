@@ -148,7 +148,7 @@ int undo_batch_order(struct undo_plan *p, struct tally_buf *out);
 /* Append i to the items of a batch, or take its key, target, flags and group
  * from them, with the key of its UNDO_KEPT ancestor, which may be empty. The
  * latter returns false if they are malformed. */
-void undo_batch_put(
+int undo_batch_put(
     struct undo_plan *p, struct undo_item *i, struct tally_buf *out);
 bool undo_batch_take(struct tally_reader *in, struct undo_item *out,
     struct tally_bytes *out_kept);

@@ -421,7 +421,8 @@ static int count_batch(struct undo_plan *p, struct totals *t,
 		if (is_full && all[*next].number != all[*next - 1].number)
 			break;
 		err = undo_applies(i) ? count_item(p, t, i) : 0;
-		undo_batch_put(p, i, &p->batch_items);
+		if (!err)
+			err = undo_batch_put(p, i, &p->batch_items);
 		b.end = p->batch_items.len;
 		b.entries++;
 		b.has_blobs |= is_blob_stored(i);

@@ -297,24 +297,70 @@ static bool has_only_full_directories(const struct undo_plan *p)
 	return p->summary.n[UNDO_F_CONFLICTS] && !p->summary.n[UNDO_F_EXPIRED];
 }
 
+/* What may happen after a batch. It returns true to interrupt the revert. */
+typedef bool between_fn(void);
+
+static bool go_on(void)
+{
+	return false;
+}
+
+static bool run_batches(struct cmd op, const struct undo_plan *p,
+    struct undo_summary totals, between_fn *between);
+
+/* Plan op as the daemon does if it is small. */
+static void preview(const struct cmd *op, struct undo_plan *out)
+{
+	const uint32_t entries = op->type == CMD_REVERT ? 10000 : 0;
+	const int err =
+	    undo_plan_preview(t, op, f.now_ns / NS_PER_MS, UINT64_MAX,
+		(struct undo_opts){
+		    .atomic_entries = entries, .batch_entries = entries},
+		out);
+
+	MUST(!err, "planning fails: %s", tally_err_name(err));
+}
+
+/* Like commit, in the form that the preview p has chosen. */
+static bool commit_plan(struct cmd op, const struct undo_plan *p)
+{
+	/* The daemon would send nothing, and the command might be accepted. */
+	if (undo_is_refused(p) &&
+	    (p->needs_batch || p->views[0].has_withheld)) {
+		summary = p->summary;
+		f.r.changed = false;
+		tally_buf_reset(&f.r.data);
+		undo_summary_encode(&summary, &f.r.data);
+		return false;
+	}
+	if (!undo_batches(p))
+		return commit(op);
+	return run_batches(op, p,
+	    (struct undo_summary){
+		.n = {[UNDO_F_CONFLICTS] = p->summary.n[UNDO_F_CONFLICTS],
+		    [UNDO_F_EXPIRED] = p->summary.n[UNDO_F_EXPIRED]}},
+	    go_on);
+}
+
 /* Run a revert or restore, which must do what its preview says. Unless it omits
  * something, its scope must then equal goal, which may be NULL. */
 static void undo(struct cmd op, const struct state *goal)
 {
 	const uint64_t before = revision();
 	struct undo_plan p;
-	const int err =
-	    undo_plan_make(t, &op, f.now_ns / NS_PER_MS, UINT64_MAX, &p);
-	const bool has_gaps = p.gaps.len, has_items = p.count;
+	bool has_gaps, has_items, is_accepted;
 
-	MUST(!err, "planning fails: %s", tally_err_name(err));
+	preview(&op, &p);
+	has_gaps = p.gaps.len;
+	has_items = p.count;
 	MUST(!goal || has_gaps || !has_only_full_directories(&p),
 	    "a directory is not empty, although all later changes are undone");
 	if (has_items && !p.summary.n[UNDO_F_PROBLEM])
 		predict(&p);
+	is_accepted = commit_plan(op, &p);
 	undo_plan_fini(&p);
 	/* An expiry may precede the command and outdate the preview. */
-	if (!commit(op) || revision() != before + f.r.changed)
+	if (!is_accepted || revision() != before + f.r.changed)
 		return;
 	MUST(!p.summary.n[UNDO_F_PROBLEM], "only the preview is refused");
 	if (has_items)
@@ -392,14 +438,6 @@ static struct cmd change_op(struct verb verb, const char *path, const char *to)
 
 /* --- batches */
 
-/* What may happen after a batch. It returns true to interrupt the revert. */
-typedef bool between_fn(void);
-
-static bool go_on(void)
-{
-	return false;
-}
-
 static bool interrupt(void)
 {
 	return true;
@@ -424,6 +462,7 @@ static bool run_batches(struct cmd op, const struct undo_plan *p,
 		tally_buf_reset(&encoded);
 		undo_summary_encode(&totals, &encoded);
 		op.undo.batch.totals = tally_buf_bytes(&encoded);
+		op.undo.batch.first = totals.n[UNDO_F_FIRST_BATCH];
 		op.undo.batch.items = tally_bytes(
 		    all[i].end ? p->batch_items.p + at : NULL, all[i].end - at);
 		op.undo.batch.has_more = i + 1 < undo_batches(p);
@@ -491,21 +530,15 @@ static bool has_entries(const struct state *s, struct tally_bytes dir)
 	return false;
 }
 
-/* Copy s without the directories that goal has only because of their entries.
- * Which record those get depends on the order in which the entries change. */
-static void copy_explicit(
-    const struct state *s, const struct state *goal, struct state *out)
+/* Copy s without its automatic directories. Which of its records such a
+ * directory gets, if any, depends on the order in which its entries change. */
+static void copy_explicit(const struct state *s, struct state *out)
 {
 	tally_buf_reset(&out->bytes);
 	for (const struct record *r = s->records; r < s->records + s->count;
-	     r++) {
-		const struct entry *e = find(goal, r->key);
-
-		if (r->e.kind != TALLY_KIND_DIR ||
-		    !(e ? e->is_automatic
-			: r->e.is_automatic || has_entries(goal, r->key)))
+	     r++)
+		if (!r->e.is_automatic)
 			stage_item_put(&out->bytes, r->key, r->raw);
-	}
 	state_index(out);
 }
 
@@ -513,8 +546,8 @@ static void must_be_like(const struct state *goal, bool with_links)
 {
 	struct state a = {.bytes = tally_buf(SIZE_MAX)}, b = a;
 
-	copy_explicit(goal, goal, &a);
-	copy_explicit(now(), goal, &b);
+	copy_explicit(goal, &a);
+	copy_explicit(now(), &b);
 	must_include(&a, &b, tally_bytes_str(""), with_links);
 	must_include(&b, &a, tally_bytes_str(""), false);
 	tally_buf_fini(&a.bytes);
@@ -553,15 +586,20 @@ static bool lacks_room(void)
 }
 
 /* Batches must end as the atomic revert does. If that is refused, none runs. */
-static void try_batches(struct cmd op, between_fn *between)
+static void try_batches(
+    struct cmd op, const struct state *goal, between_fn *between)
 {
 	const uint64_t before = revision();
 	const size_t trace_len = trace.len;
 	const bool knows_links = between == go_on || !may_link_twice(&op);
-	bool is_accepted, has_expired, has_skipped;
+	bool is_accepted, has_expired, has_skipped, is_whole;
+	struct undo_plan p;
 
 	RUN_MUST(!store_savepoint(t));
-	is_accepted = commit(op);
+	preview(&op, &p);
+	is_accepted = commit_plan(op, &p);
+	is_whole = !p.gaps.len && is_complete();
+	undo_plan_fini(&p);
 	has_expired = revision() != before + f.r.changed;
 	has_skipped = summary.n[UNDO_F_CONFLICTS];
 	state_copy(&atomic);
@@ -575,6 +613,8 @@ static void try_batches(struct cmd op, between_fn *between)
 		MUST(is_accepted, "only the atomic revert is refused");
 		/* A batch does not know of the names that are skipped. */
 		must_be_like(&atomic, knows_links && !has_skipped);
+		if (goal && is_whole)
+			must_be(goal, op.key, knows_links);
 	} else if (between == go_on || !may_stop_resumed()) {
 		MUST((!is_accepted || lacks_room()) && revision() == before,
 		    "the batches are refused: problem %" PRIu64
@@ -606,8 +646,8 @@ static void try_undo(struct cmd op, const struct state *goal)
 	const size_t trace_len = trace.len;
 
 	if (op.type == CMD_REVERT && !op.undo.saved_revision) {
-		try_batches(op, go_on);
-		try_batches(op, interrupt);
+		try_batches(op, goal, go_on);
+		try_batches(op, goal, interrupt);
 	}
 	RUN_MUST(!store_savepoint(t));
 	undo(op, goal);
@@ -693,6 +733,8 @@ enum feature {
 	LIMITS,
 	GAPS,
 	SMALL_HISTORY,
+	PRIVACY,
+	DIRECTORIES, /* few renames, and many attributes of directories */
 	FEATURES
 };
 
@@ -760,6 +802,23 @@ static bool try_change(struct verb verb)
 		op = tfsm_op(CMD_SETATTR, pick(8) ? path : "");
 		op.setattr.mask = sometimes(EXPIRY, 2) ? CMD_M_TTL : CMD_M_MODE;
 		op.mode = pick(2) ? 0777 : 02755;
+		if (sometimes(PRIVACY, 2))
+			op.mode = 0700;
+		if (sometimes(USERS, 4))
+			op.setattr.mask |= CMD_M_UID;
+	} else if (verb.type == CMD_SETXATTR) {
+		op.xattr = (struct cmd_xattr){.name = tally_bytes_str("user.a"),
+		    .value = tally_bytes_str("x"),
+		    .removes = !pick(3)};
+	}
+	/* Files go deep, and attributes to the directories above them. */
+	if (uses[DIRECTORIES] && pick(4)) {
+		static const char *const files[] = {"a/a/a", "a/a/b", "a/b"};
+		const bool is_file =
+		    op.type == CMD_SET || op.type == CMD_DELETE;
+
+		touch.key = op.key = tally_bytes_str(
+		    is_file ? files[pick(3)] : names[4 * pick(2)]);
 	}
 	touch.space = op.space = random_space();
 	random_caller(&op);
@@ -782,10 +841,16 @@ static void random_change(void)
 {
 	static const struct verb more[] = {{CMD_SETATTR, 0}, {CMD_SET, 0},
 	    {CMD_MKDIR, 0}, {CMD_LINK, 0}, {CMD_RENAME, 0}, {CMD_RENAME, 0}};
+	static const enum cmd_type nested[] = {CMD_SET, CMD_SET, CMD_DELETE,
+	    CMD_DELETE, CMD_RMDIR, CMD_SETATTR, CMD_SETXATTR};
 	const unsigned n = pick(VERBS + sizeof(more) / sizeof(*more));
+	struct verb verb = n < VERBS ? verbs[n] : more[n - VERBS];
 
+	if (uses[DIRECTORIES] && pick(8))
+		verb = (struct verb){
+		    .type = nested[pick(sizeof(nested) / sizeof(*nested))]};
 	for (int i = 0; i < 8; i++)
-		if (try_change(n < VERBS ? verbs[n] : more[n - VERBS]))
+		if (try_change(verb))
 			return;
 }
 
@@ -972,9 +1037,135 @@ static void revert_in_company(struct cmd op)
 	tally_buf_fini(&foreign_keys);
 }
 
-/* Automatic directories follow their entries. One may thus get another record
- * with UNDO_SKIP, and may vanish if an interrupted revert had left it empty. */
-static bool can_revert_to(uint64_t point, const struct cmd *op)
+/* --- permissions in the past */
+
+static const struct cmd_caller user = {
+    .uid = USER, .gid = USER, .flags = CMD_CALLER_CHECK_MODES};
+
+enum verdict { MUST_PASS, MAY_PASS, MUST_FAIL };
+
+static bool grants(const struct entry *e, unsigned want)
+{
+	struct tally_attr a;
+
+	entry_attr(e, &a);
+	return !query_check_mode(
+	    &user, &a, a.kind == TALLY_KIND_DIR ? want : QUERY_READ);
+}
+
+/* An entry is closed if it was so when it last had its path. It is open if all
+ * that have had the path since the point were. */
+static enum verdict judge_entry(
+    uint64_t point, struct tally_bytes key, unsigned want)
+{
+	const struct entry *first = find(&states[point], key);
+	bool is_open = true, is_closed = false, is_exempt = false;
+
+	for (const struct state *s = &states[point]; s <= now(); s++) {
+		const struct entry *e = s->is_known ? find(s, key) : NULL;
+
+		if (!s->is_known)
+			return MAY_PASS;
+		/* A directory may lose its record without leaving. */
+		is_exempt |=
+		    e ? e->uid == USER
+		      : key.len == ENTRY_KEY_HEAD_LEN || has_entries(s, key);
+		is_open &= !e || grants(e, want);
+		if (e && first && e->ino == first->ino)
+			is_closed = !grants(e, want);
+	}
+	if (is_closed && !is_exempt)
+		return MUST_FAIL;
+	return is_open ? MUST_PASS : MAY_PASS;
+}
+
+/* Report whether another user's file has left its path for good, while such a
+ * directory above it was closed. */
+static bool has_left_closed_directory(uint64_t point, struct tally_bytes key)
+{
+	const struct entry *e = find(&states[point], key);
+	const struct state *last = &states[point];
+
+	if (!last->is_known || !e || e->kind == TALLY_KIND_DIR)
+		return false;
+	for (const struct state *s = last + 1; s <= now(); s++) {
+		if (!s->is_known)
+			return false;
+		if (ino_of(s, key) != e->ino)
+			continue;
+		if (s != ++last)
+			return false;
+	}
+	if (last == now() || find(last, key)->uid == USER)
+		return false;
+	for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++) {
+		const struct entry *dir = find(last, tally_bytes(key.p, len));
+
+		if (dir && key.p[len] == '/' && dir->uid != USER &&
+		    !grants(dir, QUERY_SEARCH))
+			return true;
+	}
+	return false;
+}
+
+static enum verdict judge_path(uint64_t point, struct tally_bytes key)
+{
+	enum verdict all = judge_entry(point, key, QUERY_READ);
+
+	for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++)
+		if (len == ENTRY_KEY_HEAD_LEN || key.p[len] == '/')
+			all =
+			    MAX(all, judge_entry(point, tally_bytes(key.p, len),
+					 QUERY_SEARCH));
+	return has_left_closed_directory(point, key) ? MUST_FAIL : all;
+}
+
+static uint64_t closed_count; /* of versions that the user must not read */
+
+static void must_protect(uint64_t point)
+{
+	const struct state *s = &states[point];
+
+	for (const struct record *r = s->records;
+	     s->is_known && r < s->records + s->count; r++) {
+		const struct tally_bytes path = entry_key_path(r->key);
+		const enum verdict verdict = judge_path(point, r->key);
+		struct history_view view;
+		const struct query_scope then = {.space = r->key.p[0],
+		    .tenant = get_be32(r->key.p + 1),
+		    .past = &view};
+		int err = history_view_open(t, then.tenant, point, &view);
+
+		if (!err)
+			err = query_access(t, &then, &user, path, QUERY_READ);
+		history_view_close(&view);
+		closed_count += verdict == MUST_FAIL;
+		MUST(verdict != (err ? MUST_PASS : MUST_FAIL) ||
+			 err == TALLY_ERANGE,
+		    "the user %s read \"%.*s\" at revision %" PRIu64,
+		    err ? "cannot" : "can", TEXT(path), point);
+	}
+}
+
+/* The user's revert must not select a version that the user cannot read. */
+static void must_not_select_closed(const struct cmd *op)
+{
+	struct undo_plan p;
+
+	preview(op, &p);
+	for (const struct undo_item *i = p.items; i < p.items + p.count; i++)
+		MUST(!(i->flags & UNDO_SELECTED) ||
+			 judge_path(i->target, i->key) != MUST_FAIL,
+		    "the user's revert selects \"%.*s\"",
+		    TEXT(entry_key_path(i->key)));
+	undo_plan_fini(&p);
+}
+
+/* --- the histories */
+
+/* An automatic directory may vanish if an interrupted revert had left it
+ * empty. */
+static bool can_revert_to(uint64_t point)
 {
 	const struct state *s = &states[point];
 
@@ -982,8 +1173,7 @@ static bool can_revert_to(uint64_t point, const struct cmd *op)
 		return false;
 	for (const struct record *r = s->records; r < s->records + s->count;
 	     r++)
-		if (r->e.is_automatic &&
-		    (op->undo.policy == UNDO_SKIP || !has_entries(s, r->key)))
+		if (r->e.is_automatic && !has_entries(s, r->key))
 			return false;
 	return true;
 }
@@ -1008,10 +1198,15 @@ static void random_undo(void)
 		op.undo.ranges.len = 0;
 	}
 	op.undo.policy = pick(UNDO_SKIP + 1);
-	if (!kind && !*top && !op.caller.uid && can_revert_to(point, &op))
+	if (!kind && !*top && !op.caller.uid && can_revert_to(point))
 		goal = &states[point];
 	/* With a backup, the history need not retain what is overwritten. */
 	op.undo.saved_revision = !op.caller.uid && pick(2) ? revision() : 0;
+	/* The model identifies an entry by its inode number. */
+	if (!uses[CHOSEN_INODES])
+		must_protect(point);
+	if (!uses[CHOSEN_INODES] && op.caller.uid)
+		must_not_select_closed(&op);
 	if (kind < 4 && !uses[EXPIRY] && !pick(4))
 		revert_in_company(op);
 	else if (kind < 6 && pick(4))
@@ -1025,7 +1220,8 @@ static void random_undo(void)
 }
 
 START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 45, 100,
-    104, 133, 148, 154, 165, 180, 330, 333, 351, 815, 850, 1794962043)
+    104, 133, 148, 154, 165, 180, 330, 333, 351, 815, 850, 1006, 1028,
+    1794962043)
 {
 	seed = run_seed();
 	for (int i = 0; i < HISTORIES; i++) {
@@ -1045,6 +1241,7 @@ START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 45, 100,
 				random_undo();
 		}
 	}
+	ck_assert_uint_gt(closed_count, 0);
 }
 END_TEST
 
