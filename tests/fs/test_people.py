@@ -549,6 +549,21 @@ def test_removing_or_renaming_a_private_file_reveals_nothing(small_host, closing
         host.node.tally("history", "purge", "/", "--yes")
 
 
+@pytest.mark.parametrize("then", [":", "rm -r d", "mv d e; rm -r e"])
+def test_a_file_that_becomes_private_is_so_under_its_earlier_names(small_host, then):
+    host = small_host()
+    for closing in ("mkdir -m 700 d/s; mv d/f d/s", "mv d/f d/g; chmod 600 d/g",
+                    "mv d/f d/g; mv d/g d/h; chmod 600 d/h", "sed -i s/x/y/ d/f; chmod 600 d/f",
+                    "mv d c; chmod 600 c/f; mv c d"):
+        first = head(host)
+        host.shell("root", f"""cd keys/team; mkdir d; echo HIDDEN >d/f; echo public >d/p
+            mv d/p d/q; {closing}; {then}""")
+        reports = past_reports(host, first, head(host))
+        assert "d/p:public" in reports and "HIDDEN" not in reports, closing
+        host.shell("root", "rm -rf keys/team/*")
+        host.node.tally("history", "purge", "/", "--yes")
+
+
 def test_a_user_reads_and_reverts_her_own_removed_files(small_host):
     """Even if they were closed to her, and another user's private file has had the path since."""
     host = small_host()

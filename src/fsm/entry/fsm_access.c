@@ -104,6 +104,30 @@ static int access_departed(struct store_txn *t, const struct query_scope *s,
 	return err;
 }
 
+/* Check a file that has left a path where it is now, or else where it last was.
+ * rsync and editors write a file under another name, before any chmod. */
+static int access_destination(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct history_departed d)
+{
+	const struct query_scope now = {.space = s->space, .tenant = s->tenant};
+	struct tally_bytes names, path = {};
+	int err = query_names(t, d.entry.ino, &names);
+
+	if (err)
+		return err;
+	if (names.len)
+		return query_access_ino(
+		    t, &now, caller, d.entry.ino, QUERY_READ);
+	for (unsigned i = 0;
+	     !err && d.moved_to.len && i < HISTORY_DEPARTURES_MAX; i++) {
+		path = d.moved_to;
+		err = history_follow(t, s->space, s->tenant, &d);
+	}
+	if (!err && path.len)
+		err = access_departed(t, s, caller, path, &d, QUERY_READ);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 int history_check_departures(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
 {
@@ -124,6 +148,9 @@ int history_check_departures(struct store_txn *t, const struct query_scope *s,
 		if (d.existed || d.all[i].entry.kind == TALLY_KIND_DIR)
 			err = access_departed(
 			    t, s, caller, path, &d.all[i], want);
+	if (!err && d.count && d.existed && want == QUERY_READ &&
+	    d.all[0].entry.kind != TALLY_KIND_DIR)
+		err = access_destination(t, s, caller, d.all[0]);
 	s->past->has_withheld |= err == TALLY_EACCES;
 	return err;
 }

@@ -142,6 +142,7 @@ struct history_departures {
 	struct history_departed {
 		uint64_t revision;
 		struct entry entry;
+		struct tally_bytes moved_to; /* empty unless it was renamed */
 	} all[HISTORY_DEPARTURES_MAX + 1];
 };
 
@@ -150,6 +151,10 @@ struct history_departures {
  * every second. The revision must lie in the window. */
 int history_departures(struct store_txn *t, struct tally_bytes key,
     uint64_t revision, struct history_departures *out) TALLY_MUST_CHECK;
+/* Replace *d, a rename, with the entry's departure from its new path. Fails
+ * with TALLY_ENOTFOUND if the history has none. */
+int history_follow(struct store_txn *t, enum tally_space space, uint32_t tenant,
+    struct history_departed *d) TALLY_MUST_CHECK;
 
 /* A cursor over the entry keys that begin with a prefix, in the current or a
  * past state. It passes over gaps. The members are private. */
@@ -188,8 +193,9 @@ struct query_scope;
 
 /* Check the modes with which entries have left path since the state s->past,
  * and those of their directories then, so that removing or renaming a private
- * entry does not reveal its earlier versions. An owner passes, who could have
- * changed the mode. want and the result are as for query_access. */
+ * entry does not reveal its earlier versions. A file must also be readable
+ * wherever it has gone since. An owner passes, who could have changed the mode.
+ * want and the result are as for query_access. */
 int history_check_departures(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;

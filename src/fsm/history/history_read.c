@@ -257,13 +257,33 @@ static int departure_next(struct history_index *x, struct history_id id,
 	return history_departure(x->txn, x->key, out->before.ino, out->id, out);
 }
 
+static void departure_describe(
+    const struct history_change *c, struct history_departed *out)
+{
+	*out = (struct history_departed){.revision = c->id.revision};
+	change_attributes(c, &out->entry);
+	if (history_has_moved(c))
+		out->moved_to = c->other;
+}
+
 static void departure_add(
     const struct history_change *c, struct history_departures *out)
 {
-	struct history_departed *d = &out->all[out->count++];
+	departure_describe(c, &out->all[out->count++]);
+}
 
-	d->revision = c->id.revision;
-	change_attributes(c, &d->entry);
+int history_follow(struct store_txn *t, enum tally_space space, uint32_t tenant,
+    struct history_departed *d)
+{
+	const struct history_id next = {d->revision + 1, 0};
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct history_change c;
+	const int err = history_departure(t,
+	    entry_key(buf, space, tenant, d->moved_to), d->entry.ino, next, &c);
+
+	if (!err)
+		departure_describe(&c, d);
+	return err;
 }
 
 int history_departures(struct store_txn *t, struct tally_bytes key,

@@ -1096,7 +1096,8 @@ static bool has_left_closed_directory(uint64_t point, struct tally_bytes key)
 		if (s != ++last)
 			return false;
 	}
-	if (last == now() || find(last, key)->uid == USER)
+	e = find(last, key);
+	if (last == now() || !e || e->uid == USER)
 		return false;
 	for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++) {
 		const struct entry *dir = find(last, tally_bytes(key.p, len));
@@ -1108,6 +1109,49 @@ static bool has_left_closed_directory(uint64_t point, struct tally_bytes key)
 	return false;
 }
 
+/* Report whether the user may search all directories above a record. */
+static bool is_reachable(const struct state *s, struct tally_bytes key)
+{
+	for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++) {
+		const struct entry *dir = find(s, tally_bytes(key.p, len));
+
+		if (len > ENTRY_KEY_HEAD_LEN && key.p[len] != '/')
+			continue;
+		if (dir && !grants(dir, QUERY_SEARCH))
+			return false;
+	}
+	return true;
+}
+
+/* A file is closed if it is so now, under any name. It is open if it has been
+ * so under all of its names since the point. */
+static enum verdict judge_inode(uint64_t point, struct tally_bytes key)
+{
+	const struct entry *first = find(&states[point], key);
+	bool is_open = true, is_closed = false, is_exempt = false;
+
+	if (!first || first->kind == TALLY_KIND_DIR)
+		return MUST_PASS;
+	for (const struct state *s = &states[point]; s <= now(); s++) {
+		if (!s->is_known)
+			return MAY_PASS;
+		for (const struct record *r = s->records;
+		     r < s->records + s->count; r++) {
+			const struct entry *e = find(s, r->key);
+
+			if (e->ino != first->ino)
+				continue;
+			is_exempt |= e->uid == USER;
+			is_open &=
+			    grants(e, QUERY_READ) && is_reachable(s, r->key);
+			is_closed |= s == now() && !grants(e, QUERY_READ);
+		}
+	}
+	if (is_closed && !is_exempt)
+		return MUST_FAIL;
+	return is_open ? MUST_PASS : MAY_PASS;
+}
+
 static enum verdict judge_path(uint64_t point, struct tally_bytes key)
 {
 	enum verdict all = judge_entry(point, key, QUERY_READ);
@@ -1117,6 +1161,7 @@ static enum verdict judge_path(uint64_t point, struct tally_bytes key)
 			all =
 			    MAX(all, judge_entry(point, tally_bytes(key.p, len),
 					 QUERY_SEARCH));
+	all = MAX(all, judge_inode(point, key));
 	return has_left_closed_directory(point, key) ? MUST_FAIL : all;
 }
 
