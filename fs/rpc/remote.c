@@ -270,27 +270,28 @@ struct attempt {
 	bool has_polled;
 	bool is_slow;
 	bool is_open_ended;
-	bool began_in_silence; /* see choose_deadline */
-	bool gave_up;          /* because of an outage */
+	bool gave_up; /* because of an outage */
 	tally_msec began_ms;
 };
+
+/* A daemon may need long to rebuild a past state. Such a read ends only if an
+ * outage persists, which the monitor or the daemon's refusals show. */
+static bool is_long_read(const struct attempt *a)
+{
+	return a->is_open_ended && a->is_read;
+}
 
 /* Return the deadline of an attempt, in milliseconds from now. */
 static unsigned choose_deadline(struct attempt *a, unsigned wanted_ms)
 {
 	struct remote *r = a->r;
-	const tally_msec silence_ms = silent_since(r);
 
 	if (a->c->no_wait)
 		wanted_ms = REMOTE_QUICK_MS;
 	wanted_ms = limit_deadline(r, wanted_ms ? wanted_ms : r->away_ms,
 	    r->outage_ms[a->is_read ? OUTAGE_READ : OUTAGE_WRITE]);
-	/* A daemon that rebuilds a past state can miss the short deadlines of
-	 * other requests, and seems silent until the monitor reaches it. A long
-	 * read therefore ends only if the outage persists. */
-	a->began_in_silence = silence_ms && a->is_open_ended && a->is_read;
-	return a->began_in_silence ? wanted_ms
-				   : limit_deadline(r, wanted_ms, silence_ms);
+	return is_long_read(a) ? wanted_ms
+			       : limit_deadline(r, wanted_ms, silent_since(r));
 }
 
 /* Whether an outage has lasted beyond what limit_deadline would allow. */
@@ -308,7 +309,7 @@ static bool should_give_up(const struct attempt *a, tally_msec now)
 
 	if (a->c->no_wait)
 		return !remote_is_up(a->r);
-	if (a->began_in_silence)
+	if (is_long_read(a))
 		return is_overdue(a, silent_since(a->r)) ||
 		       is_overdue(a, a->r->outage_ms[OUTAGE_READ]);
 	if (!since || a->is_open_ended)
@@ -481,7 +482,8 @@ static int run_once(struct remote *r, struct caller *c,
 	else if (!user)
 		rq.headers = remote_format_reader(c, reader);
 	rq.deadline_ms = choose_deadline(&attempt, rq.deadline_ms);
-	rq.refused_ms = c->is_short_write ? r->away_ms : 0;
+	if (c->is_short_write || is_long_read(&attempt))
+		rq.refused_ms = r->away_ms;
 	rq.interrupted = on_is_interrupted;
 	rq.arg = &attempt;
 	channel_pass_turn();

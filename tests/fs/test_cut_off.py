@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from tallytest import Cluster, seed, wait_for
+from tallytest import DEADLINE_S, Cluster, run, seed, wait_for
 from tallytest.files import get, outcome, put
 from tallytest.mount import Mount
 
@@ -34,6 +34,7 @@ def size_and_mode(path):
 def all_reads():
     """Return pairs of a function and its path in a mount."""
     reads = [(lambda path: sorted(os.listdir(path)), f"{space}/d") for space in SPACES]
+    reads += [(get, f"history/now/{space}/d/a") for space in ("keys", "blobs")]
     for call in get, size_and_mode, lambda path: os.getxattr(path, "user.note"):
         reads += [(call, f"{space}/d/{name}") for space in SPACES for name in NAMES]
     return reads
@@ -66,6 +67,8 @@ def test_reads_are_current_or_fail(sandbox, interface):
     with leader.paused(), third.paused():
         node.launch()
         node.wait_for_tally("list", "--local", on_socket=True)
+        # This comes first, because a read of the past has no deadline of its own.
+        assert "temporarily" in run("ls", f"{mount}/history/1", status=2, timeout=DEADLINE_S).err
         assert set(read(mount).values()) == {"EAGAIN"}
         if source:  # the node cannot verify an API key
             assert b"unavailable" in get(f"{mount}/cluster/verdict")

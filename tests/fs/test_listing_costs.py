@@ -154,7 +154,7 @@ def test_a_read_waits_for_a_slow_rebuild_but_not_for_a_silent_daemon(sandbox):
     with subprocess.Popen(["cat", path], stdout=subprocess.PIPE) as cat:
         try:
             with pytest.raises(subprocess.TimeoutExpired):
-                cat.wait(3)  # beyond the timeout, which exceeds FRESH_DEADLINE_MS
+                cat.wait(3)  # beyond the timeout
         finally:
             rule.unlink()
         assert cat.communicate(timeout=DEADLINE_S)[0] == b"v"
