@@ -280,8 +280,9 @@ bool cluster_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms);
  * reply to r and return false. */
 bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
     const struct msg_status *m, const char *address);
-/* Announce this cluster to any node at the address of unreachable member e. */
+/* Decide whether this node must wait for its standbys. */
 void cluster_identity_start(struct cluster *cl);
+/* Announce this cluster to any node at the address of unreachable member e. */
 void cluster_invite(struct cluster *cl, const struct peer_entry *e);
 /* Decode an invitation, completing the sender's address. */
 int cluster_invite_decode(

@@ -487,8 +487,17 @@ static void on_visible(struct host *h, void *state)
 			(void)uv_timer_start(
 			    &sched->timer, on_timer, TICK_MS, TICK_MS);
 	}
-	if (!sched->is_active || sched->heads.is_urgent)
+	if (!sched->is_active || sched->heads.is_urgent ||
+	    h->lineage == HOST_ROLLED_BACK)
 		tick(h, sched);
+}
+
+/* Another node may have accepted the rollback. The heads show that only after a
+ * commit, which would otherwise take seconds. */
+static void on_executed(struct host *h, void *)
+{
+	if (h->lineage == HOST_ROLLED_BACK)
+		apply_want(h->parts.apply, apply_executed(h->parts.apply));
 }
 
 static void on_cancel(struct host *h, void *state)
@@ -529,7 +538,8 @@ static void on_close(struct host *h, void *state)
 const struct service scheduler_service = {
     .size = sizeof(struct repo_scheduler),
     .open = on_open,
-    .on = {[SERVICE_VISIBLE] = on_visible,
+    .on = {[SERVICE_EXECUTED] = on_executed,
+	[SERVICE_VISIBLE] = on_visible,
 	[SERVICE_SECOND] = tick,
 	[SERVICE_CANCEL] = on_cancel,
 	[SERVICE_CLOSE] = on_close},

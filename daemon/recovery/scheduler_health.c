@@ -392,7 +392,8 @@ static void watch_rollback(const struct repo_scheduler *sched)
 	if (descendant)
 		alarm_raise(ALARM_ROLLED_BACK,
 		    "another cluster has continued from this one, so writes are refused; "
-		    "`tallyd-setup restore --force --cluster %.8s` restores its writes",
+		    "if that was only a rehearsal, run `tally backup accept`; "
+		    "otherwise `tallyd-setup restore --force --cluster %.8s` restores its writes",
 		    repo_cluster_hex(descendant).s);
 	else if (row->is_rolled_back && row->is_ambiguous)
 		alarm_raise(ALARM_ROLLED_BACK,

@@ -59,7 +59,6 @@ struct host_parts {
 	struct compact *compact;
 };
 
-/* Read-only outside host.c. */
 /* What the backups and the archive show about this node's data. */
 enum host_lineage {
 	HOST_CURRENT,     /* nothing suggests that it is outdated */
@@ -67,6 +66,7 @@ enum host_lineage {
 	HOST_ROLLED_BACK, /* and the operator has not accepted that */
 };
 
+/* Read-only outside host.c, unless noted. */
 struct host {
 	struct host_opts opts;
 	struct host_parts parts; /* all NULL until host_connect */

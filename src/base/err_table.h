@@ -50,7 +50,8 @@ X(TALLY_ESESSION, -5042, ENOLCK, 410,
     "session ended and its locks were released")
 X(TALLY_EDEADLOCK, -5043, EDEADLK, 409, "deadlock detected")
 X(TALLY_EACCES, -5044, EACCES, 403, "permission denied by the file mode")
-X(TALLY_EREADONLY, -5045, EROFS, 403, "read-only: a past state, or after a rollback")
+X(TALLY_EREADONLY, -5045, EROFS, 403,
+    "read-only: a past state, or after a rollback")
 X(TALLY_ECLOCK, -5046, EAGAIN, 503,
     "the members' clocks differ by more than this TTL; synchronize them")
 X(TALLY_EMLINK, -5047, EMLINK, 409, "too many hard links")
