@@ -192,6 +192,11 @@ static void parse_field(struct parser *p, int id)
 
 	mark_seen(p, f->name, &p->out->line[id]);
 	advance(p);
+	/* This is how a template renders an unset variable. */
+	if (id == CONF_LISTEN_ALLOW && is_null(p))
+		reject(p,
+		    "'%s' is empty; list the clients, or write [] to admit all",
+		    f->name);
 	if (is_null(p))
 		return;
 	text = scalar(p);

@@ -198,6 +198,10 @@ def test_an_empty_list_does_not_admit_every_client(sandbox, node):
     result = run("tallyd", "--check-config", "-D", sandbox.dir / "data",
                  env={"TALLY_LISTEN_ALLOW": ""}, status=2)
     assert "0.0.0.0/0" in result.err
+    for value, status in ('""', 2), ("", 2), ("[]", 0):
+        conf = sandbox.write("tally.yaml", f"listen:\n  allow: {value}\n")
+        result = run("tallyd", "--check-config", "-D", sandbox.dir / "data", "-c", conf, status=status)
+        assert not status or "write [] to admit all" in result.err
 
 
 @pytest.mark.parametrize("start, status", [("", 0), ("\ufeff# a\n", 0), ("\ufeff", 1), (" export ", 1)])
