@@ -215,6 +215,8 @@ test_the_directory_of_the_cron_job_is_a_location() {
 	rm "offsite/tally-$last.backup"
 	gzip "offsite/tally-$all.backup"
 	refused 1 "$all.backup.gz" tally backup status "$@"
+	mv "offsite/tally-$all.backup.gz" offsite/tally-2027-01-01.tar.gz # as in SCRIPTING.md
+	refused 1 tally-2027-01-01.tar.gz tally restore "$@" -D never
 }
 
 test_a_wrapped_backup_is_read() {

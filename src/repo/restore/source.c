@@ -225,11 +225,13 @@ static int on_stray(const char *name, uint64_t size, void *arg)
 	const struct stray_search *s = arg;
 	const char *suffix = strstr(name, ".backup");
 
+	if (!suffix)
+		suffix = strstr(name, ".tar");
 	/* The cron job has not finished a .tmp file. */
 	if (!size || !suffix || strstr(suffix, ".tmp"))
 		return 0;
 	return tally_fail(s->msg, TALLY_EINVAL,
-	    "%s holds backup files that are not named tally-ID.backup, such as %s; "
+	    "%s has files that may be backups but are not named tally-ID.backup, such as %s; "
 	    "give one of them to --from",
 	    s->location, name);
 }
