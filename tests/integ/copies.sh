@@ -15,7 +15,8 @@ dump_all() {
 		tally tenant list | grep -qw $tenant || continue
 		for space in /keys/ /blobs/; do
 			tally -t $tenant dump $space >records
-			jq -c 'del(.revision) | if .type == "dir" then del(.mtime_ns, .atime_ns) else . end' records
+			jq -c 'del(.revision) | if .type == "dir" then del(.mtime_ns, .atime_ns)
+				elif .type == "symlink" then del(.mode) else . end' records
 		done
 	done
 }
