@@ -84,7 +84,7 @@ START_TEST(errors_name_the_argument)
 	    {"set", "k v --tll=5", "unknown option --tll"},
 	    {"set", "k v --key=j", "unknown option --key"},
 	    {"set", "k v --ttl", "--ttl requires a value"},
-	    {"set", "k v --ttl=", "invalid --ttl ''"},
+	    {"set", "k v --ttl=", "--ttl is empty"},
 	    {"set", "k v --ttl 1 --ttl 1", "--ttl is given more than once"},
 	    {"set", "k v --ttl 1dd", "invalid --ttl '1dd'"},
 	    {"set", "k v --ttl 213503982334602d", "invalid --ttl"},
