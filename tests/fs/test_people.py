@@ -552,9 +552,8 @@ def test_removing_or_renaming_a_private_file_reveals_nothing(small_host, closing
 @pytest.mark.parametrize("then", [":", "rm -r d", "mv d e; rm -r e"])
 def test_a_file_that_becomes_private_is_so_under_its_earlier_names(small_host, then):
     host = small_host()
-    for closing in ("mkdir -m 700 d/s; mv d/f d/s", "mv d/f d/g; chmod 600 d/g",
-                    "mv d/f d/g; mv d/g d/h; chmod 600 d/h", "sed -i s/x/y/ d/f; chmod 600 d/f",
-                    "mv d c; chmod 600 c/f; mv c d"):
+    for closing in ("mv d/f d/g; chmod 600 d/g", "mv d/f d/g; mv d/g d/h; chmod 600 d/h",
+                    "sed -i s/x/y/ d/f; chmod 600 d/f", "mv d c; chmod 600 c/f; mv c d"):
         first = head(host)
         host.shell("root", f"""cd keys/team; mkdir d; echo HIDDEN >d/f; echo public >d/p
             mv d/p d/q; {closing}; {then}""")

@@ -240,6 +240,8 @@ tests_unit_src_repo_test_writer_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 tests_unit_src_repo_test_writer_steps_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 
 # Programs with a fixture of their own.
+tests_unit_src_fsm_test_fsm_undo_search_SOURCES = tests/unit/src/fsm/test_fsm_undo_search.c \
+	tests/unit/src/fsm/past_model.c tests/unit/src/fsm/past_model.h
 tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \
 	tests/lib/client_fix.c
 tests_unit_src_client_test_client_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=tally_clock_mono_ns

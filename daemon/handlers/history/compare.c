@@ -142,9 +142,8 @@ void pair_put_name(const struct pair *p, struct json_writer *out)
 static bool has_left_private(struct store_txn *t,
     const struct query_scope *scope, struct tally_bytes path, unsigned want)
 {
-	static const struct cmd_caller other = {.flags = CMD_CALLER_CHECK_MODES,
-	    .uid = CMD_NOBODY,
-	    .gid = CMD_NOBODY};
+	static const struct cmd_caller other = {
+	    .uid = CMD_NOBODY, .gid = CMD_NOBODY};
 
 	return scope->past && path.len &&
 	       history_check_departures(t, scope, &other, path, want);

@@ -104,28 +104,34 @@ static int access_departed(struct store_txn *t, const struct query_scope *s,
 	return err;
 }
 
-/* Check a file that has left a path where it is now, or else where it last was.
- * rsync and editors write a file under another name, before any chmod. */
-static int access_destination(struct store_txn *t, const struct query_scope *s,
-    const struct cmd_caller *caller, struct history_departed d)
+/* Get the attributes that a file which has left a path has now, or last had. */
+static int find_latest(struct store_txn *t, const struct query_scope *s,
+    struct history_departed d, struct entry *out)
 {
-	const struct query_scope now = {.space = s->space, .tenant = s->tenant};
-	struct tally_bytes names, path = {};
+	struct tally_bytes names, key, raw;
 	int err = query_names(t, d.entry.ino, &names);
 
-	if (err)
-		return err;
-	if (names.len)
-		return query_access_ino(
-		    t, &now, caller, d.entry.ino, QUERY_READ);
-	for (unsigned i = 0;
-	     !err && d.moved_to.len && i < HISTORY_DEPARTURES_MAX; i++) {
-		path = d.moved_to;
-		err = history_follow(t, s->space, s->tenant, &d);
+	if (!err && entry_names_take(&names, &key)) {
+		err = store_get(t, STORE_ENTRY, key, &raw);
+		return err ? err : entry_decode(raw, out);
 	}
-	if (!err && path.len)
-		err = access_departed(t, s, caller, path, &d, QUERY_READ);
+	for (unsigned i = 0;
+	     !err && d.moved_to.len && i < HISTORY_DEPARTURES_MAX; i++)
+		err = history_follow(t, s->space, s->tenant, &d);
+	*out = d.entry;
 	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* rsync and editors write a file under another name, before any chmod. */
+static int access_latest(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, const struct history_departed *d)
+{
+	struct entry latest;
+	const int err = find_latest(t, s, *d, &latest);
+
+	if (err || latest.uid == caller->uid)
+		return err;
+	return access_check_entry(caller, &latest, QUERY_READ);
 }
 
 int history_check_departures(struct store_txn *t, const struct query_scope *s,
@@ -150,7 +156,7 @@ int history_check_departures(struct store_txn *t, const struct query_scope *s,
 			    t, s, caller, path, &d.all[i], want);
 	if (!err && d.count && d.existed && want == QUERY_READ &&
 	    d.all[0].entry.kind != TALLY_KIND_DIR)
-		err = access_destination(t, s, caller, d.all[0]);
+		err = access_latest(t, s, caller, &d.all[0]);
 	s->past->has_withheld |= err == TALLY_EACCES;
 	return err;
 }

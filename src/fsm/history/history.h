@@ -193,8 +193,8 @@ struct query_scope;
 
 /* Check the modes with which entries have left path since the state s->past,
  * and those of their directories then, so that removing or renaming a private
- * entry does not reveal its earlier versions. A file must also be readable
- * wherever it has gone since. An owner passes, who could have changed the mode.
+ * entry does not reveal its earlier versions. A file's latest mode counts too,
+ * whatever its name. An owner passes, who could have changed the mode.
  * want and the result are as for query_access. */
 int history_check_departures(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,

@@ -18,27 +18,15 @@
 #include "base/clock.h"
 #include "fsm/undo/undo_priv.h"
 #include "lib/audit.h"
+#include "unit/src/fsm/past_model.h"
 #include "wire/record/stage.h"
 
 enum {
 	HISTORIES = 60,
 	STEPS = 120,
-	RECORDS_MAX = 64,
 	REVISIONS_MAX = 3 * STEPS + 8 * RECORDS_MAX,
 	LONG_LEN = 6000, /* of a value whose changes are retained as deltas */
 	TTL_MS = 3600 * 1000,
-	USER = 1000,
-};
-
-/* A copy of all entries. */
-struct state {
-	bool is_known;
-	size_t count;
-	struct record {
-		struct tally_bytes key, raw;
-		struct entry e;
-	} records[RECORDS_MAX];
-	struct tally_buf bytes;
 };
 
 static struct tfsm f;
@@ -122,21 +110,6 @@ static void state_copy(struct state *s)
 		stage_item_put(&s->bytes, key, raw);
 	store_iter_close(it);
 	state_index(s);
-}
-
-static const struct entry *find(const struct state *s, struct tally_bytes key)
-{
-	for (size_t i = 0; i < s->count; i++)
-		if (tally_bytes_eq(s->records[i].key, key))
-			return &s->records[i].e;
-	return NULL;
-}
-
-static uint64_t ino_of(const struct state *s, struct tally_bytes key)
-{
-	const struct entry *e = find(s, key);
-
-	return e ? e->ino : 0;
 }
 
 static bool is_within(const struct record *r, struct tally_bytes top)
@@ -518,16 +491,6 @@ static bool revert_in_batches(struct cmd op, between_fn *between)
 		}
 	}
 	return true;
-}
-
-static bool has_entries(const struct state *s, struct tally_bytes dir)
-{
-	for (size_t i = 0; i < s->count; i++)
-		if (s->records[i].key.len > dir.len &&
-		    tally_bytes_starts(s->records[i].key, dir) &&
-		    s->records[i].key.p[dir.len] == '/')
-			return true;
-	return false;
 }
 
 /* Copy s without its automatic directories. Which of its records such a
@@ -1039,132 +1002,6 @@ static void revert_in_company(struct cmd op)
 
 /* --- permissions in the past */
 
-static const struct cmd_caller user = {
-    .uid = USER, .gid = USER, .flags = CMD_CALLER_CHECK_MODES};
-
-enum verdict { MUST_PASS, MAY_PASS, MUST_FAIL };
-
-static bool grants(const struct entry *e, unsigned want)
-{
-	struct tally_attr a;
-
-	entry_attr(e, &a);
-	return !query_check_mode(
-	    &user, &a, a.kind == TALLY_KIND_DIR ? want : QUERY_READ);
-}
-
-/* An entry is closed if it was so when it last had its path. It is open if all
- * that have had the path since the point were. */
-static enum verdict judge_entry(
-    uint64_t point, struct tally_bytes key, unsigned want)
-{
-	const struct entry *first = find(&states[point], key);
-	bool is_open = true, is_closed = false, is_exempt = false;
-
-	for (const struct state *s = &states[point]; s <= now(); s++) {
-		const struct entry *e = s->is_known ? find(s, key) : NULL;
-
-		if (!s->is_known)
-			return MAY_PASS;
-		/* A directory may lose its record without leaving. */
-		is_exempt |=
-		    e ? e->uid == USER
-		      : key.len == ENTRY_KEY_HEAD_LEN || has_entries(s, key);
-		is_open &= !e || grants(e, want);
-		if (e && first && e->ino == first->ino)
-			is_closed = !grants(e, want);
-	}
-	if (is_closed && !is_exempt)
-		return MUST_FAIL;
-	return is_open ? MUST_PASS : MAY_PASS;
-}
-
-/* Report whether another user's file has left its path for good, while such a
- * directory above it was closed. */
-static bool has_left_closed_directory(uint64_t point, struct tally_bytes key)
-{
-	const struct entry *e = find(&states[point], key);
-	const struct state *last = &states[point];
-
-	if (!last->is_known || !e || e->kind == TALLY_KIND_DIR)
-		return false;
-	for (const struct state *s = last + 1; s <= now(); s++) {
-		if (!s->is_known)
-			return false;
-		if (ino_of(s, key) != e->ino)
-			continue;
-		if (s != ++last)
-			return false;
-	}
-	e = find(last, key);
-	if (last == now() || !e || e->uid == USER)
-		return false;
-	for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++) {
-		const struct entry *dir = find(last, tally_bytes(key.p, len));
-
-		if (dir && key.p[len] == '/' && dir->uid != USER &&
-		    !grants(dir, QUERY_SEARCH))
-			return true;
-	}
-	return false;
-}
-
-/* Report whether the user may search all directories above a record. */
-static bool is_reachable(const struct state *s, struct tally_bytes key)
-{
-	for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++) {
-		const struct entry *dir = find(s, tally_bytes(key.p, len));
-
-		if (len > ENTRY_KEY_HEAD_LEN && key.p[len] != '/')
-			continue;
-		if (dir && !grants(dir, QUERY_SEARCH))
-			return false;
-	}
-	return true;
-}
-
-/* A file is closed if it is so now, under any name. It is open if it has been
- * so under all of its names since the point. */
-static enum verdict judge_inode(uint64_t point, struct tally_bytes key)
-{
-	const struct entry *first = find(&states[point], key);
-	bool is_open = true, is_closed = false, is_exempt = false;
-
-	if (!first || first->kind == TALLY_KIND_DIR)
-		return MUST_PASS;
-	for (const struct state *s = &states[point]; s <= now(); s++) {
-		if (!s->is_known)
-			return MAY_PASS;
-		for (const struct record *r = s->records;
-		     r < s->records + s->count; r++) {
-			const struct entry *e = find(s, r->key);
-
-			if (e->ino != first->ino)
-				continue;
-			is_exempt |= e->uid == USER;
-			is_open &=
-			    grants(e, QUERY_READ) && is_reachable(s, r->key);
-			is_closed |= s == now() && !grants(e, QUERY_READ);
-		}
-	}
-	if (is_closed && !is_exempt)
-		return MUST_FAIL;
-	return is_open ? MUST_PASS : MAY_PASS;
-}
-
-static enum verdict judge_path(uint64_t point, struct tally_bytes key)
-{
-	enum verdict all = judge_entry(point, key, QUERY_READ);
-
-	for (size_t len = ENTRY_KEY_HEAD_LEN; len < key.len; len++)
-		if (len == ENTRY_KEY_HEAD_LEN || key.p[len] == '/')
-			all =
-			    MAX(all, judge_entry(point, tally_bytes(key.p, len),
-					 QUERY_SEARCH));
-	all = MAX(all, judge_inode(point, key));
-	return has_left_closed_directory(point, key) ? MUST_FAIL : all;
-}
-
 static uint64_t closed_count; /* of versions that the user must not read */
 
 static void must_protect(uint64_t point)
@@ -1174,7 +1011,7 @@ static void must_protect(uint64_t point)
 	for (const struct record *r = s->records;
 	     s->is_known && r < s->records + s->count; r++) {
 		const struct tally_bytes path = entry_key_path(r->key);
-		const enum verdict verdict = judge_path(point, r->key);
+		const enum verdict verdict = judge_path(s, now(), r->key);
 		struct history_view view;
 		const struct query_scope then = {.space = r->key.p[0],
 		    .tenant = get_be32(r->key.p + 1),
@@ -1200,7 +1037,8 @@ static void must_not_select_closed(const struct cmd *op)
 	preview(op, &p);
 	for (const struct undo_item *i = p.items; i < p.items + p.count; i++)
 		MUST(!(i->flags & UNDO_SELECTED) ||
-			 judge_path(i->target, i->key) != MUST_FAIL,
+			 judge_path(&states[i->target], now(), i->key) !=
+			     MUST_FAIL,
 		    "the user's revert selects \"%.*s\"",
 		    TEXT(entry_key_path(i->key)));
 	undo_plan_fini(&p);
