@@ -141,8 +141,7 @@ static int check_string(struct decoder *d, struct slot s, struct tally_bytes v)
 {
 	const struct op_arg *arg = s.arg;
 
-	/* An empty target depends on other arguments; see check_empty_target.
-	 */
+	/* For an empty target, see check_empty_target. */
 	if (!v.len && !op_arg_may_be_empty(arg) && !(arg->flags & ARG_TARGET))
 		return refuse_empty(d, s);
 	if (arg->type == ARG_VALUE && v.len > d->in->value_max)

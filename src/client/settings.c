@@ -222,8 +222,8 @@ static int parse_line(struct conf_file *f, char *line, struct tally_errmsg *msg)
 			return err;
 		if (f->values[id])
 			return check_value(id, f->values[id], msg);
-		/* The system's CAs select no other cluster, tenant or rights.
-		 */
+		/* The system's CAs select no other cluster, tenant or
+		 * rights. */
 		if (id == VAR_CA)
 			return 0;
 		return tally_fail(msg, TALLY_EINVAL,

@@ -35,8 +35,8 @@ enum dump_has {
 	DUMP_HAS_OWNER = DUMP_HAS_UID | DUMP_HAS_GID,
 	/* In a base: the client may not change the attributes of this
 	 * directory, or can change this other entry only by replacing it. In
-	 * the header, it may not change the mode of any entry of another user.
-	 */
+	 * the header, it may not change the mode of any entry of another
+	 * user. */
 	DUMP_IS_FIXED = 1 << 5,
 };
 
