@@ -426,9 +426,12 @@ START_TEST(the_past_needs_the_present_modes_of_the_same_path)
 	as_root(attr_op("d/f", CMD_M_MODE, 0600));
 	ck_assert(!may_read_at("d/f", 1));
 	as_root(tfsm_op_rename("d/f", "d/g"));
-	ck_assert(may_read_at("d/f", 1));
-	as_root(attr_op("d", CMD_M_MODE, 0700));
 	ck_assert(!may_read_at("d/f", 1));
+	make(CMD_SET, "d/public", OTHER, 0644);
+	as_root(tfsm_op_rename("d/public", "d/h"));
+	ck_assert(may_read_at("d/public", 4));
+	as_root(attr_op("d", CMD_M_MODE, 0700));
+	ck_assert(!may_read_at("d/public", 4));
 }
 END_TEST
 
