@@ -304,9 +304,10 @@ def test_a_revert_reports_its_progress_and_stops_with_its_client(sandbox, small)
 def test_a_revert_that_loses_its_key_says_that_it_has_begun(sandbox, small, verb):
     """The revocation ends either the request or its next batch, whichever it meets first."""
     key = small.create_key()
+    env = {**small.remote_env(), "TALLY_KEY": sandbox.write("doomed", key)}
+    run("tally", "set", "used", "1", env=env)  # a key's first use takes a revision, as a batch does
     before = fill(small.api, "old", 2 * PAIRS)
     last = fill(small.api, None, 2 * PAIRS)
-    env = {**small.remote_env(), "TALLY_KEY": sandbox.write("doomed", key)}
     revert = start_tally(sandbox, env, "revert", "d", "--since", before, "--yes")
     await_batch(revert, small, last)
     small.tally("key", verb, key, on_socket=True)
