@@ -38,12 +38,18 @@ With --disable-server, the clients are built without it.])])
   AS_IF([test ! -r "$CHARTJS"],
     [AC_MSG_ERROR([$CHARTJS is missing; install libjs-chart.js or set CHARTJS])])],
   [AC_DEFINE([CLIENTS_ONLY], [1], [Define to build without libraft.])])
-PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
+dnl The programs check the limits of LMDB and OpenSSL again; see src/base/library.h.
+TALLY_LIBRARY([LMDB], [LMDB], [lmdb], [0.9.24], [0.9.70], [lmdb.h],
+  [MDB_VERSION_MAJOR * 1000000 + MDB_VERSION_MINOR * 1000 + MDB_VERSION_PATCH],
+  [TallyFS reads the file format of LMDB 0.9 itself, and later versions have another.])
+TALLY_LIBRARY([SSL], [OpenSSL], [libssl libcrypto], [3.0.0], [4.0.0], [openssl/opensslv.h],
+  [(OPENSSL_VERSION_NUMBER >> 28) * 1000000 + (OPENSSL_VERSION_NUMBER >> 20 & 255) * 1000 + (OPENSSL_VERSION_NUMBER >> 4 & 255)],
+  [The clients load libssl.so.3.])
+TALLY_LIBRARY([ARCHIVE], [libarchive], [libarchive], [3.6.0], [4.0.0], [archive.h],
+  [ARCHIVE_VERSION_NUMBER], [The programs load libarchive.so.13.])
 PKG_CHECK_MODULES([XXHASH], [libxxhash >= 0.8])
 PKG_CHECK_MODULES([CJSON], [libcjson >= 1.7])
 PKG_CHECK_MODULES([SODIUM], [libsodium >= 1.0.18])
-PKG_CHECK_MODULES([SSL], [libssl >= 3.0 libcrypto >= 3.0])
-PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
 PKG_CHECK_MODULES([ZSTD], [libzstd >= 1.5])
 PKG_CHECK_MODULES([CURL], [libcurl >= 7.76])
 PKG_CHECK_MODULES([EXPAT], [expat])

@@ -27,6 +27,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "base/notify.h"
+#include "base/openssl.h"
 #include "daemon/handlers/handlers.h"
 #include "daemon/apply/failure.h"
 #include "daemon/blob/directory.h"
@@ -869,6 +870,9 @@ int main(int argc, char **argv)
 		conf_fini(&d->conf);
 		return EXIT_USAGE;
 	}
+	if (store_check_libraries(&msg) ||
+	    openssl_check_version(OpenSSL_version_num(), &msg))
+		main_fail(&msg);
 	if (sodium_init() < 0)
 		return EXIT_CANNOT;
 	tally_mem_keep();

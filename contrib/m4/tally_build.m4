@@ -46,6 +46,25 @@ AC_DEFUN([TALLY_LINK_RAFT], [
     AC_CHECK_FUNC([raft_uv_init], [], [AC_MSG_ERROR([cannot link libraft with its libuv backend; see config.log])])])
   LIBS=$tally_save
   AC_SUBST([static_raft], [$tally_cv_raft_static])])
+# TALLY_LIBRARY(PREFIX, NAME, MODULES, FIRST, END, HEADER, NUMBER, REASON)
+# Like PKG_CHECK_MODULES, but require a version from FIRST up to and excluding END. The compiler may
+# find another installation than pkg-config does, so check HEADER too. There, the expression NUMBER
+# is MAJOR * 1000000 + MINOR * 1000 + PATCH.
+AC_DEFUN([TALLY_LIBRARY], [
+  PKG_CHECK_MODULES([$1], [$3])
+  tally_save=$CPPFLAGS
+  CPPFLAGS="$CPPFLAGS $$1_CFLAGS"
+  AC_COMPUTE_INT([tally_number], [$7], [#include <$6>], [AC_MSG_ERROR([cannot find the version of $2 in $6; see config.log])])
+  CPPFLAGS=$tally_save
+  for tally_version in `$PKG_CONFIG --modversion $3 2>/dev/null` \
+      $((tally_number / 1000000)).$((tally_number / 1000 % 1000)).$((tally_number % 1000)); do
+    tally_ok=yes
+    AS_VERSION_COMPARE([$tally_version], [$4], [tally_ok=no])
+    AS_VERSION_COMPARE([$tally_version], [$5], [], [tally_ok=no], [tally_ok=no])
+    AS_VAR_IF([tally_ok], [no], [AC_MSG_ERROR([$2 $tally_version is not supported; use $4 or later, but before $5.
+$8
+To select another installation, set PKG_CONFIG_PATH.])])
+  done])
 AC_DEFUN([TALLY_WARNINGS], [
   AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat warnings as errors])], [], [enable_werror=no])
   m4_foreach_w([F], [-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion -Wformat=2 -Wvla -Wundef

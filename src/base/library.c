@@ -19,10 +19,7 @@ static int load(const struct library *l, struct tally_errmsg *msg)
 	if (!address)
 		return tally_fail(
 		    msg, TALLY_ENOTSUP, "%s; install %s", dlerror(), l->advice);
-	if (l->init && !l->init())
-		return tally_fail(
-		    msg, TALLY_ENOTSUP, "cannot initialize %s", l->soname);
-	return 0;
+	return l->init ? l->init(msg) : 0;
 }
 
 int library_load(struct library *l, struct tally_errmsg *msg)
@@ -35,4 +32,21 @@ int library_load(struct library *l, struct tally_errmsg *msg)
 	l->is_loaded = !err;
 	pthread_mutex_unlock(&lock);
 	return err;
+}
+
+#define PARTS(version)                                                         \
+	(version) / 1000000, (version) / 1000 % 1000, (version) % 1000
+
+int library_check_version(
+    const char *name, int found, int first, int end, struct tally_errmsg *msg)
+{
+	if (found < first)
+		return tally_fail(msg, TALLY_ENOTSUP,
+		    "%s %d.%d.%d is too old; install %d.%d.%d or later", name,
+		    PARTS(found), PARTS(first));
+	if (found >= end)
+		return tally_fail(msg, TALLY_ENOTSUP,
+		    "%s %d.%d.%d is not supported; install a version before %d.%d.%d",
+		    name, PARTS(found), PARTS(end));
+	return 0;
 }

@@ -19,12 +19,21 @@ struct library {
 	const char *soname;
 	const char *advice; /* follows "install" in an error */
 	const struct library_symbol *symbols;
-	bool (*init)(void); /* may be NULL; returns false on failure */
-	bool is_loaded;     /* private */
+	int (*init)(struct tally_errmsg *msg); /* may be NULL */
+	bool is_loaded;                        /* private */
 };
 
 /* Load and initialize the library, unless that has been done. Any thread.
- * Returns TALLY_ENOTSUP if it is missing or too old. */
+ * Returns TALLY_ENOTSUP if it is missing or its version is unsupported. */
 int library_load(struct library *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#define LIBRARY_VERSION(major, minor, patch)                                   \
+	((major)*1000000 + (minor)*1000 + (patch))
+
+/* Fail with TALLY_ENOTSUP unless first <= found < end, which are results of
+ * LIBRARY_VERSION. configure.ac has the same limits, but a shared library can
+ * be replaced after the build. */
+int library_check_version(const char *name, int found, int first, int end,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

@@ -3,9 +3,12 @@
 
 #include "base/openssl.h"
 
-#include "base/library.h"
-
 struct openssl openssl;
+
+static int init(struct tally_errmsg *msg)
+{
+	return openssl_check_version(openssl.OpenSSL_version_num(), msg);
+}
 
 int openssl_load(struct tally_errmsg *msg)
 {
@@ -13,8 +16,10 @@ int openssl_load(struct tally_errmsg *msg)
 	static const struct library_symbol symbols[] = {
 	    OPENSSL_FUNCTIONS(X){0}};
 #undef X
-	static struct library library = {
-	    .soname = "libssl.so.3", .advice = "OpenSSL 3", .symbols = symbols};
+	static struct library library = {.soname = "libssl.so.3",
+	    .advice = "OpenSSL 3",
+	    .symbols = symbols,
+	    .init = init};
 
 	return library_load(&library, msg);
 }

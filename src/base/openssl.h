@@ -9,7 +9,10 @@
 #include <openssl/evp.h>
 #include <openssl/ssl.h>
 
-#include "base/err.h"
+#include "base/library.h"
+
+/* configure checks this too, but does not run again after an upgrade. */
+static_assert(OPENSSL_VERSION_NUMBER >> 28 == 3, "OpenSSL 3 is required");
 
 #define OPENSSL_FUNCTIONS(X)                                                   \
 	X(BIO_clear_flags)                                                     \
@@ -35,6 +38,7 @@
 	X(EVP_MD_CTX_new)                                                      \
 	X(EVP_Q_digest)                                                        \
 	X(EVP_sha256)                                                          \
+	X(OpenSSL_version_num)                                                 \
 	X(SSL_CTX_ctrl)                                                        \
 	X(SSL_CTX_free)                                                        \
 	X(SSL_CTX_load_verify_file)                                            \
@@ -67,6 +71,15 @@ extern struct openssl {
 	OPENSSL_FUNCTIONS(X)
 #undef X
 } openssl;
+
+/* Check a result of OpenSSL_version_num(3ssl); see library_check_version(). */
+static inline int openssl_check_version(
+    unsigned long n, struct tally_errmsg *msg)
+{
+	return library_check_version("OpenSSL",
+	    (int)LIBRARY_VERSION(n >> 28, n >> 20 & 0xff, n >> 4 & 0xff),
+	    LIBRARY_VERSION(3, 0, 0), LIBRARY_VERSION(4, 0, 0), msg);
+}
 
 /* See library_load(). */
 int openssl_load(struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -32,11 +32,12 @@ int peek_check_release(const char *data_dir, struct tally_errmsg *msg)
 	char *store = tally_format("%s/state/data.mdb", data_dir);
 	const bool is_older =
 	    store_is_older(store) || has_older_node_file(node);
+	const int err = store_check_lmdb_format(store, msg);
 
 	free(node);
 	free(store);
 	if (!is_older)
-		return 0;
+		return err;
 	return tally_fail(msg, TALLY_EVERSION,
 	    "%s was written by TallyFS 0.13.0 or earlier, and has not been changed; "
 	    "to move the whole cluster, start that release again on every node, "

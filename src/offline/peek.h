@@ -15,7 +15,8 @@ struct peek {
 };
 
 /* Fail with TALLY_EVERSION, and the commands that migrate it, if data_dir was
- * written by a release before 0.14.0. Call this before changing any file. */
+ * written by a release before 0.14.0. Fail likewise for another file format of
+ * LMDB. Call this before changing any file. */
 int peek_check_release(
     const char *data_dir, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Read the counters of the store file at path, as far as they are intact, and

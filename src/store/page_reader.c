@@ -358,6 +358,34 @@ static void select_meta(struct page_reader *r, bool use_previous)
 	}
 }
 
+/* Return the format that follows the magic number at offset, or 0. */
+static uint32_t format_at(int fd, size_t offset)
+{
+	uint32_t words[2];
+	const ssize_t n = pread(fd, words, sizeof(words), (off_t)offset);
+
+	return n == sizeof(words) && words[0] == META_MAGIC ? words[1] : 0;
+}
+
+/* Return the format of a file of another LMDB, or 0. Both meta pages must name
+ * it, so that a bit error is not taken for one. In LMDB 1.0, the header of a
+ * page is longer by a transaction ID. */
+static uint32_t find_other_format(int fd)
+{
+	const size_t ours = sizeof(struct page_head);
+
+	for (size_t head = ours; head <= ours + sizeof(size_t);
+	     head += sizeof(size_t)) {
+		const uint32_t format = format_at(fd, head);
+
+		for (size_t size = PAGE_SIZE_MIN;
+		     format > 1 && size <= 2 * PAGE_SIZE_MAX; size *= 2)
+			if (format_at(fd, size + head) == format)
+				return format;
+	}
+	return 0;
+}
+
 int page_reader_open(struct page_reader *r, const char *path, bool use_previous)
 {
 	struct stat st;
@@ -370,6 +398,8 @@ int page_reader_open(struct page_reader *r, const char *path, bool use_previous)
 		return tally_err_from_errno(errno);
 	r->is_new = st.st_size == 0;
 	select_meta(r, use_previous);
+	if (r->defects && (r->other_format = find_other_format(r->fd)))
+		return TALLY_EVERSION;
 	r->file_pages = (size_t)((uint64_t)st.st_size / r->page_size);
 	r->use = calloc(r->file_pages + 1, 1);
 	return r->use ? r->err : TALLY_ENOMEM;

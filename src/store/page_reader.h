@@ -26,6 +26,7 @@ enum page_use { PAGE_UNSEEN, PAGE_LIVE, PAGE_FREE };
 
 struct page_reader {
 	int fd;
+	uint32_t other_format; /* the file's, if it is not format 1 */
 	size_t page_size;
 	size_t file_pages;
 	size_t allocated_pages; /* may exceed file_pages by free pages */
@@ -48,8 +49,9 @@ struct page_record {
 };
 typedef void (*page_record_fn)(const struct page_record *record, void *arg);
 
-/* Open path at its last commit, or at the one before. Returns system errors
- * only; defects are counted in r. Close r even after a failure. */
+/* Open path at its last commit, or at the one before. Returns system errors,
+ * or TALLY_EVERSION with r->other_format; defects are counted in r. Close r
+ * even after a failure. */
 int page_reader_open(struct page_reader *r, const char *path,
     bool use_previous) TALLY_MUST_CHECK;
 void page_reader_close(struct page_reader *r);

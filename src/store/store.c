@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,7 +15,9 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <xxhash.h>
 
+#include "base/library.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -418,6 +421,27 @@ static int store_create(struct store *s)
 	return err ? err : tally_file_sync_dir(s->dir);
 }
 
+/* page_reader.c knows only the file format of LMDB 0.9. The branches that led
+ * to 1.0 call themselves 0.9.70 and 0.9.90. */
+static_assert(MDB_VERSION_FULL < MDB_VERINT(0, 9, 70), "LMDB 0.9 is required");
+
+int store_check_libraries(struct tally_errmsg *msg)
+{
+	const int xxhash = (int)XXH_versionNumber();
+	int major, minor, patch, err;
+
+	(void)mdb_version(&major, &minor, &patch);
+	err =
+	    library_check_version("LMDB", LIBRARY_VERSION(major, minor, patch),
+		LIBRARY_VERSION(0, 9, 24), LIBRARY_VERSION(0, 9, 70), msg);
+	if (err)
+		return err;
+	/* XXH3 had other results before 0.8, under the same soname. */
+	return library_check_version("xxHash",
+	    LIBRARY_VERSION(xxhash / 10000, xxhash / 100 % 100, xxhash % 100),
+	    LIBRARY_VERSION(0, 8, 0), INT_MAX, msg);
+}
+
 static int store_attach(struct store *s, struct tally_errmsg *msg)
 {
 	struct store_info info;
@@ -453,7 +477,9 @@ int store_open(const char *dir, const struct store_opts *opts,
 	s->opts = *opts;
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->closed, NULL);
-	err = store_attach(s, msg);
+	err = store_check_libraries(msg);
+	if (!err)
+		err = store_attach(s, msg);
 	if (err) {
 		store_close(s);
 		return err;

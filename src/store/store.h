@@ -140,6 +140,12 @@ int store_verify(const char *path, bool is_full, struct store_info *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Report whether the file is a store of a format before STORE_FORMAT. */
 bool store_is_older(const char *path);
+/* Fail with TALLY_EVERSION if an LMDB with another format wrote the file. */
+int store_check_lmdb_format(
+    const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail with TALLY_ENOTSUP if this process has a version of LMDB or xxHash that
+ * would write or expect other bytes. store_open() checks this too. */
+int store_check_libraries(struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 enum store_fault {
 	STORE_FAULT_FILE,     /* a record, a page or the hash is invalid */

@@ -153,6 +153,12 @@ static int verify_fail(const struct store_file *f, const char *path, int err,
 		    path,
 		    err == TALLY_ENOTFOUND ? "the file is missing or empty"
 					   : tally_err_text(err));
+	if (f->reader.other_format)
+		return tally_fail(msg, err,
+		    "cannot open the store %s: it has LMDB's file format %" PRIu32
+		    ", but TallyFS uses format 1 of LMDB 0.9; it has not been changed; "
+		    "join again with a new data directory, or restore a backup",
+		    path, f->reader.other_format);
 	if (f->format == STORE_FORMAT)
 		return tally_fail(msg, err,
 		    "cannot open the store %s: an upgrade to log format %" PRIu32
@@ -173,6 +179,15 @@ bool store_is_older(const char *path)
 
 	page_reader_close(&f.reader);
 	return err == TALLY_EVERSION && f.format && f.format < STORE_FORMAT;
+}
+
+int store_check_lmdb_format(const char *path, struct tally_errmsg *msg)
+{
+	struct store_file f = {0};
+	const int err = page_reader_open(&f.reader, path, false);
+
+	page_reader_close(&f.reader);
+	return f.reader.other_format ? verify_fail(&f, path, err, msg) : 0;
 }
 
 int store_verify(const char *path, bool is_full, struct store_info *out,

@@ -3,7 +3,7 @@
 # configure and contrib/setup reject libraft versions that are known to be
 # unsafe or have not been reviewed, and name the version to install. A static
 # libraft is not also loaded at run time. configure does not omit the mount silently,
-# and rejects an old compiler.
+# and rejects an old compiler, and versions of LMDB and OpenSSL that we cannot use.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 cd "$work"
@@ -38,6 +38,18 @@ for version in 0.15.0 0.21.9 0.22.2 1.0.0; do
 done
 
 rm raft.pc
+printf '%s\n' 'Name: lmdb' 'Description: another format' 'Version: 1.0.2' >lmdb.pc
+expect_status 1 source/configure --config-cache --no-create
+expect_err 'LMDB 1.0.2 is not supported'
+rm lmdb.pc
+# The compiler finds other headers than pkg-config describes.
+mkdir openssl
+echo '#define OPENSSL_VERSION_NUMBER 0x40000010L' >openssl/opensslv.h
+printf '%s\n' 'Name: libssl' 'Description: misleading' 'Version: 3.0.0' "Cflags: -I$work" >libssl.pc
+expect_status 1 source/configure --no-create
+expect_err 'OpenSSL 4.0.1 is not supported'
+rm libssl.pc
+
 printf '%s\n' 'Name: fuse3' 'Description: too old' 'Version: 3.10.5' >fuse3.pc
 expect_status 1 source/configure --config-cache --no-create
 expect_err 'libfuse 3.14 or later is required'

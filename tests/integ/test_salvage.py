@@ -7,6 +7,7 @@ import os
 import random
 import re
 import shutil
+import struct
 
 import pytest
 from tallytest import FULL, Node, run, seed
@@ -190,9 +191,28 @@ def test_interrupted_exchange_resumes(node, restored):
         assert tally(node, "get", "count").strip() == "3"
 
 
+@pytest.mark.parametrize("header_bytes", [16, 24], ids=["0.9", "1.0"])
+def test_another_format_of_lmdb_is_not_corruption(node, fresh, header_bytes):
+    copy(node, fresh)
+    with open(node.data / STORE, "r+b") as store:
+        for page in 0, PAGE:
+            store.seek(page + 16)
+            store.write(bytes(header_bytes - 16) + struct.pack("=II", 0xBEEFC0DE, 3))
+
+    def files():
+        return {path: path.read_bytes() for path in node.data.rglob("*") if path.is_file()}
+
+    before = files()
+    for command in (["tallyd", "-s", node.socket], ["tally", "doctor"], ["tally", "recover", "--yes"]):
+        result = run(*command, "-D", node.data, status=(1, 2, 3))
+        said = (result.out + result.err).replace(str(node.data), "")
+        assert "LMDB's file format 3" in said and "corrupt" not in said
+        assert files() == before
+
+
 def test_address_limit_is_not_corruption(node, fresh):
     if os.environ["enable_sanitizers"] != "no":
-        return  # sanitizers reserve terabytes of address space
+        pytest.skip("the sanitizers reserve terabytes of address space")
     copy(node, fresh)
     archive = next(node.data.glob("backups/*/manifest")).parent
     limited = "prlimit", "--as=2000000000", "tally"

@@ -36,8 +36,10 @@ bool dir_has(const struct cli_dir *d, const char *name)
 int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
 {
 	struct tally_dir top;
-	int err = peek_check_release(d->path, msg);
+	int err = store_check_libraries(msg);
 
+	if (!err)
+		err = peek_check_release(d->path, msg);
 	if (err)
 		return err;
 	err = tally_dir_open(NULL, d->path, &top, msg);
