@@ -336,7 +336,7 @@ struct transport_conn *transport_dial_begin(
 	c->channel = channel;
 	(void)snprintf(
 	    c->dial->address, sizeof(c->dial->address), "%s", address);
-	c->due_ms = tally_clock_mono_ms() + TRANSPORT_HANDSHAKE_MS;
+	c->due_ms = tally_clock_mono_ms() + TRANSPORT_LOOKUP_MS;
 	transport_need_tick(l);
 	if (strlen(address) >= TRANSPORT_ADDRESS_MAX ||
 	    sock_split(address, host, port) || !host[0])

@@ -31,6 +31,7 @@ enum {
 	TRANSPORT_SECRET_LEN = 32,
 	TRANSPORT_SECRETS_MAX = 4, /* accepted at the same time */
 	TRANSPORT_HANDSHAKE_MS = 3000,
+	TRANSPORT_LOOKUP_MS = 30000,    /* outlasts dead name servers */
 	TRANSPORT_CONNECT_MS = 1000,    /* TCP connect timeout per address */
 	TRANSPORT_HANDSHAKES_MAX = 256, /* inbound; the oldest is dropped */
 	TRANSPORT_CONNS_MAX = 1024,     /* authenticated, of all peers */

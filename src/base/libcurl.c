@@ -7,9 +7,11 @@
 
 struct libcurl libcurl;
 
-static bool init(void)
+static int init(struct tally_errmsg *msg)
 {
-	return libcurl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
+	if (libcurl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK)
+		return 0;
+	return tally_fail(msg, TALLY_ENOTSUP, "cannot initialize libcurl");
 }
 
 int libcurl_load(struct tally_errmsg *msg)

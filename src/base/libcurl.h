@@ -12,6 +12,8 @@
 
 #define LIBCURL_FUNCTIONS(X)                                                   \
 	X(global_init)                                                         \
+	X(share_init)                                                          \
+	X(share_setopt)                                                        \
 	X(easy_init)                                                           \
 	X(easy_cleanup)                                                        \
 	X(easy_setopt)                                                         \

@@ -18,9 +18,12 @@
 
 enum {
 	DOCUMENT_MAX = 8 << 20,
-	/* A listing must find a new object within this many pages. Some are
-	 * empty in a bucket with many deletion markers. */
+	/* A listing must find a new object within this many pages
+	 * that have objects. */
 	PROGRESS_PAGES = 500,
+	/* A page that covers only delete markers is empty, and a bucket may
+	 * have millions of those. Only a new token shows progress then. */
+	EMPTY_PAGES_MAX = 100000,
 };
 
 struct bucket {
@@ -55,6 +58,12 @@ static int bucket_stat(struct object_store *s, const char *name,
 	struct s3_request r = {.method = "HEAD", .name = name};
 	int err = s3_send(client_of(s), &r, msg);
 
+	/* Only the response to GET says why, and may demand a virtual host. */
+	if (r.status == 400 || r.status == 403) {
+		err = object_check_readable(s, name, msg);
+		if (!err || err == TALLY_ECORRUPT)
+			err = s3_send(client_of(s), &r, msg);
+	}
 	if (!err && r.content_length == S3_UNKNOWN)
 		return tally_fail(msg, TALLY_EIO,
 		    "the S3 server reported no size for %s", name);
@@ -234,7 +243,7 @@ static int bucket_list(
 	    .root_len = strlen(root),
 	    .msg = msg};
 	char earlier_token[S3_XML_TEXT_MAX] = "";
-	size_t earlier_count = 0;
+	size_t earlier_count = 0, earlier_bytes = 0, filled = 0;
 	int err = list_page(client_of(s), &p);
 
 	for (size_t pages = 1; !err && p.is_truncated; pages++) {
@@ -242,12 +251,15 @@ static int bucket_list(
 
 		if ((pages & (pages - 1)) == 0) /* Brent's cycle detection */
 			strcpy(earlier_token, p.next_token);
-		if (pages % PROGRESS_PAGES == 0) {
+		if (l->bytes == earlier_bytes) {
+			is_stuck = is_stuck || pages - filled > EMPTY_PAGES_MAX;
+		} else if (++filled % PROGRESS_PAGES == 0) {
 			size_t count = object_listing_sort(l);
 
 			is_stuck = is_stuck || count == earlier_count;
 			earlier_count = count;
 		}
+		earlier_bytes = l->bytes;
 		err = is_stuck ? faulty_listing(&p, "repeats its pages")
 			       : list_page(client_of(s), &p);
 	}

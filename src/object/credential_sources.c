@@ -262,13 +262,12 @@ static CURLcode perform(struct credential_call *c, CURL *h, const char *url)
 	if (bundle)
 		libcurl.easy_setopt(h, CURLOPT_CAINFO, bundle);
 	libcurl.easy_setopt(h, CURLOPT_NOSIGNAL, 1L);
-	libcurl.easy_setopt(h, CURLOPT_TIMEOUT_MS, c->timeout_ms);
 	libcurl.easy_setopt(h, CURLOPT_WRITEFUNCTION, on_body);
 	libcurl.easy_setopt(h, CURLOPT_WRITEDATA, c);
 	libcurl.easy_setopt(h, CURLOPT_XFERINFOFUNCTION, on_progress);
 	libcurl.easy_setopt(h, CURLOPT_XFERINFODATA, c);
 	libcurl.easy_setopt(h, CURLOPT_NOPROGRESS, 0L);
-	rc = libcurl.easy_perform(h);
+	rc = s3_perform(h, CURLOPT_TIMEOUT_MS, c->timeout_ms);
 	libcurl.easy_getinfo(h, CURLINFO_RESPONSE_CODE, &c->status);
 	libcurl.slist_free_all(headers);
 	return rc;
@@ -332,8 +331,7 @@ int s3_from_web_identity(const char *where,
     const struct object_store_opts *opts, struct s3_credentials *out,
     struct tally_errmsg *msg)
 {
-	char *amazon =
-	    tally_format("https://sts.%s.amazonaws.com", opts->region);
+	char *amazon = s3_amazon_url("sts", opts->region);
 	const char *url = s3_setting(NULL, "AWS_ENDPOINT_URL_STS",
 	    s3_setting(NULL, "AWS_ENDPOINT_URL", amazon));
 	struct credential_call c = call_new(opts);
@@ -442,7 +440,8 @@ int s3_from_instance(const char *where, const struct object_store_opts *opts,
 		tally_fail_prefix(msg,
 		    "no S3 credentials; "
 		    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
-		    "or s3.credentials_file, or attach an instance role; instance metadata");
+		    "or s3.credentials_file, or attach an instance role; "
+		    "in a container, that needs a hop limit of 2; instance metadata");
 	tally_buf_fini(&c.response);
 	return err;
 }

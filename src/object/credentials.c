@@ -107,6 +107,8 @@ static bool is_section(struct tally_bytes line, const char *name)
 static char *file_value(const struct profile *p, int file, const char *key)
 {
 	struct tally_bytes rest = tally_buf_bytes(&p->files[file]), found = {0};
+	/* The AWS CLI has this one below "s3 =". */
+	const bool may_be_nested = !strcmp(key, "addressing_style");
 	bool is_inside = false, is_nested = false;
 
 	while (rest.len) {
@@ -115,7 +117,7 @@ static char *file_value(const struct profile *p, int file, const char *key)
 
 		if (!value.len || value.p[0] == '#' || value.p[0] == ';')
 			continue;
-		if (is_nested && isspace(raw.p[0]))
+		if (is_nested && isspace(raw.p[0]) && !may_be_nested)
 			continue;
 		if (value.p[0] == '[') {
 			is_inside = is_section(value, p->name);

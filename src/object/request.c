@@ -8,6 +8,7 @@
 
 #include <inttypes.h>
 #include <poll.h>
+#include <pthread.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,12 +26,14 @@
 
 #define NAME_CHARS                                                             \
 	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
+#define LABEL_CHARS "abcdefghijklmnopqrstuvwxyz0123456789-"
 
 enum {
 	DEFAULT_ATTEMPTS = 8,
 	BACKOFF_FIRST_MS = 100,
 	BACKOFF_MAX_MS = 5000,
-	CONNECT_TIMEOUT_S = 5,
+	CONNECT_TIMEOUT_MS = 5000,
+	LOOKUP_TIMEOUT_MS = 60000,
 	RETRY_AFTER_MAX_S = 60,
 	STALL_TIMEOUT_S = 30,
 	STALL_BYTES_PER_S = 1024, /* anything slower is no progress */
@@ -43,7 +46,8 @@ struct s3_client {
 	CURL *curl;
 	char *bucket;
 	char *prefix;
-	char *base_url; /* of the bucket, without a trailing slash */
+	char *base_url;    /* of the bucket, without a trailing slash */
+	char *virtual_url; /* replaces it if the server demands that; or NULL */
 	char *region, *credentials_file;
 	struct object_store_opts opts; /* of the strings, only region is set */
 	unsigned throttled_attempts;
@@ -60,7 +64,7 @@ struct s3_client {
 	struct tally_buf headers; /* of the response; NUL ends each */
 	char curl_error[CURL_ERROR_SIZE];
 	struct outcome {
-		bool is_throttled, is_stalled, has_bad_keys;
+		bool is_throttled, is_stalled, has_bad_keys, needs_virtual_host;
 		curl_off_t retry_after_s;
 	} outcome;
 };
@@ -94,10 +98,59 @@ static int parse_url(
 	return 0;
 }
 
-static int set_endpoint(
-    struct s3_client *c, const char *endpoint, struct tally_errmsg *msg)
+char *s3_amazon_url(const char *service, const char *region)
 {
+	/* The start of a region's name, and the domain of its partition. */
+	static const char *const partitions[][2] = {{"cn-", "amazonaws.com.cn"},
+	    {"eusc-", "amazonaws.eu"}, {"us-iso-", "c2s.ic.gov"},
+	    {"us-isob-", "sc2s.sgov.gov"}, {"eu-isoe-", "cloud.adc-e.uk"},
+	    {"us-isof-", "csp.hci.ic.gov"}, {"", "amazonaws.com"}};
+	size_t i = 0;
+
+	while (strncmp(region, partitions[i][0], strlen(partitions[i][0])))
+		i++;
+	return tally_format(
+	    "https://%s.%s.%s", service, region, partitions[i][1]);
+}
+
+static bool is_among(const char *code, const char *const *list)
+{
+	while (*list && strcmp(*list, code))
+		list++;
+	return *list != NULL;
+}
+
+/* Return the URL that has the bucket in its host name, or NULL if there can be
+ * none. No wildcard certificate matches a bucket with a dot. */
+static char *make_virtual_url(const char *server, const char *bucket)
+{
+	const char *at = strrchr(server, '@');
+	const char *host = at ? at + 1 : strstr(server, "://") + 3;
+	const bool is_address =
+	    *host == '[' || strspn(host, "0123456789.") == strcspn(host, ":/");
+	const bool is_tls = !strncmp(server, "https", 5);
+
+	if (is_address ||
+	    bucket[strspn(bucket, is_tls ? LABEL_CHARS : LABEL_CHARS ".")])
+		return NULL;
+	return tally_format(
+	    "%.*s%s.%s", (int)(host - server), server, bucket, host);
+}
+
+static void use_virtual_host(struct s3_client *c)
+{
+	free(c->base_url);
+	c->base_url = c->virtual_url;
+	c->virtual_url = NULL;
+}
+
+/* As in the AWS CLI, only Amazon's buckets are virtual hosts by default. */
+static int set_endpoint(struct s3_client *c, const char *endpoint,
+    const char *style, struct tally_errmsg *msg)
+{
+	static const char *const styles[] = {"auto", "path", "virtual", NULL};
 	const char *region = c->region;
+	char *server;
 
 	if (region[strspn(region, NAME_CHARS)])
 		return tally_fail(
@@ -108,15 +161,19 @@ static int set_endpoint(
 		    "S3 endpoint \"%s\" must start with https:// or http://",
 		    strchr(endpoint, '@') ? strrchr(endpoint, '@') + 1
 					  : endpoint);
-	if (endpoint)
-		c->base_url = tally_format(
-		    "%.*s/%s", trimmed_length(endpoint), endpoint, c->bucket);
-	else if (strchr(c->bucket, '.')) /* No wildcard certificate matches. */
-		c->base_url = tally_format(
-		    "https://s3.%s.amazonaws.com/%s", region, c->bucket);
-	else
-		c->base_url = tally_format(
-		    "https://%s.s3.%s.amazonaws.com", c->bucket, region);
+	if (style && !is_among(style, styles))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "addressing_style in the AWS profile must be auto, path or virtual");
+	server = endpoint
+		     ? tally_memdup(endpoint, (size_t)trimmed_length(endpoint))
+		     : s3_amazon_url("s3", region);
+	c->base_url = tally_format("%s/%s", server, c->bucket);
+	if (!style || strcmp(style, "path"))
+		c->virtual_url = make_virtual_url(server, c->bucket);
+	if (c->virtual_url &&
+	    (!endpoint || (style && !strcmp(style, "virtual"))))
+		use_virtual_host(c);
+	free(server);
 	return 0;
 }
 
@@ -128,8 +185,11 @@ static int set_server(struct s3_client *c, const struct object_store_opts *opts,
 	 * the profile's. */
 	const bool uses_profile = !c->has_fixed_keys || getenv("AWS_PROFILE");
 	char *region = uses_profile ? s3_profile_setting(opts, "region") : NULL;
-	char *endpoint =
-	    uses_profile ? s3_profile_setting(opts, "endpoint_url") : NULL;
+	char *endpoint = s3_profile_setting(opts, "endpoint_url");
+	/* A profile without a server is the only place to choose a style. */
+	char *style = uses_profile || !endpoint
+			  ? s3_profile_setting(opts, "addressing_style")
+			  : NULL;
 	int err;
 
 	c->opts.region = c->region =
@@ -138,12 +198,14 @@ static int set_server(struct s3_client *c, const struct object_store_opts *opts,
 		    region ? region : "us-east-1")));
 	err = set_endpoint(c,
 	    s3_setting(opts->endpoint, "AWS_ENDPOINT_URL_S3",
-		s3_setting(NULL, "AWS_ENDPOINT_URL", endpoint)),
-	    msg);
+		s3_setting(
+		    NULL, "AWS_ENDPOINT_URL", uses_profile ? endpoint : NULL)),
+	    style, msg);
 	if (bundle)
 		libcurl.easy_setopt(c->curl, CURLOPT_CAINFO, bundle);
 	free(region);
 	free(endpoint);
+	free(style);
 	return err;
 }
 
@@ -201,14 +263,40 @@ static size_t on_header(char *p, size_t size, size_t n, void *arg)
 	return c->headers.err ? 0 : n;
 }
 
+/* Most clients are short-lived, so they share the results of their lookups. */
+static CURLSH *dns_cache;
+static pthread_mutex_t share_locks[CURL_LOCK_DATA_LAST];
+
+static void on_lock(CURL *, curl_lock_data data, curl_lock_access, void *)
+{
+	pthread_mutex_lock(&share_locks[data]);
+}
+
+static void on_unlock(CURL *, curl_lock_data data, void *)
+{
+	pthread_mutex_unlock(&share_locks[data]);
+}
+
+static void create_dns_cache(void)
+{
+	for (int i = 0; i < CURL_LOCK_DATA_LAST; i++)
+		pthread_mutex_init(&share_locks[i], nullptr);
+	dns_cache = libcurl.share_init();
+	libcurl.share_setopt(dns_cache, CURLSHOPT_LOCKFUNC, on_lock);
+	libcurl.share_setopt(dns_cache, CURLSHOPT_UNLOCKFUNC, on_unlock);
+	libcurl.share_setopt(dns_cache, CURLSHOPT_SHARE, CURL_LOCK_DATA_DNS);
+}
+
 static void set_transfer_options(struct s3_client *c)
 {
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	CURL *h = c->curl;
 
+	pthread_once(&once, create_dns_cache);
+	libcurl.easy_setopt(h, CURLOPT_SHARE, dns_cache);
 	libcurl.easy_setopt(h, CURLOPT_NOSIGNAL, 1L);
 	libcurl.easy_setopt(h, CURLOPT_USERAGENT, "tallyfs/" PACKAGE_VERSION);
 	libcurl.easy_setopt(h, CURLOPT_ERRORBUFFER, c->curl_error);
-	libcurl.easy_setopt(h, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_TIMEOUT_S);
 	libcurl.easy_setopt(h, CURLOPT_LOW_SPEED_TIME, (long)c->opts.stall_s);
 	libcurl.easy_setopt(h, CURLOPT_WRITEFUNCTION, on_body);
 	libcurl.easy_setopt(h, CURLOPT_WRITEDATA, c);
@@ -268,6 +356,7 @@ void s3_client_free(struct s3_client *c)
 	free(c->bucket);
 	free(c->prefix);
 	free(c->base_url);
+	free(c->virtual_url);
 	free(c->region);
 	free(c->credentials_file);
 	sodium_memzero(&c->keys, sizeof(c->keys));
@@ -374,6 +463,30 @@ static size_t make_headers(struct s3_client *c, char *lines[HEADERS_MAX])
 	return n + 1;
 }
 
+static int refuse_socket(void *needs_connection, curl_socket_t, curlsocktype)
+{
+	*(bool *)needs_connection = true;
+	return CURL_SOCKOPT_ERROR;
+}
+
+/* libcurl's timeouts include the lookup, which each dead name server delays by
+ * up to five seconds. So the first transfer is patient, but may only reuse a
+ * connection. If it needs a new one, it leaves the addresses in the handle's
+ * cache for the second. */
+CURLcode s3_perform(CURL *h, CURLoption limit, long limit_ms)
+{
+	bool needs_connection = false;
+	CURLcode rc;
+
+	libcurl.easy_setopt(h, limit, (long)LOOKUP_TIMEOUT_MS);
+	libcurl.easy_setopt(h, CURLOPT_SOCKOPTFUNCTION, refuse_socket);
+	libcurl.easy_setopt(h, CURLOPT_SOCKOPTDATA, &needs_connection);
+	rc = libcurl.easy_perform(h);
+	libcurl.easy_setopt(h, CURLOPT_SOCKOPTFUNCTION, nullptr);
+	libcurl.easy_setopt(h, limit, limit_ms);
+	return needs_connection ? libcurl.easy_perform(h) : rc;
+}
+
 static CURLcode perform(struct s3_client *c)
 {
 	char *lines[HEADERS_MAX] = {0};
@@ -392,7 +505,8 @@ static CURLcode perform(struct s3_client *c)
 	libcurl.easy_setopt(c->curl, CURLOPT_HTTPHEADER, list);
 	c->curl_error[0] = '\0';
 	if (!rc)
-		rc = libcurl.easy_perform(c->curl);
+		rc = s3_perform(
+		    c->curl, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_TIMEOUT_MS);
 	libcurl.slist_free_all(list);
 	return rc;
 }
@@ -435,13 +549,6 @@ static const char *response_header(const struct s3_client *c, const char *name)
 	return "";
 }
 
-static bool is_among(const char *code, const char *const *list)
-{
-	while (*list && strcmp(*list, code))
-		list++;
-	return *list != NULL;
-}
-
 bool s3_is_archive_class(const char *name)
 {
 	static const char *const classes[] = {"GLACIER", "DEEP_ARCHIVE", NULL};
@@ -468,8 +575,13 @@ static int classify(
 	    "IncompleteBody", "XAmzContentSHA256Mismatch", NULL};
 	static const char *const bad_keys[] = {
 	    "ExpiredToken", "InvalidToken", "TokenRefreshRequired", NULL};
+	/* Of Alibaba, Tencent, Huawei, Volcengine and CoreWeave. */
+	static const char *const path_refused[] = {"SecondLevelDomainForbidden",
+	    "PathStyleDomainForbidden", "VirtualHostDomainRequired",
+	    "InvalidPathAccess", "PathStyleRequestNotAllowed", NULL};
 	const long status = r->status;
 
+	out->needs_virtual_host = is_among(code, path_refused);
 	out->is_throttled =
 	    status == 429 || status == 503 || is_among(code, throttled);
 	if (out->is_throttled || is_among(code, transient))
@@ -588,6 +700,32 @@ static int exchange(struct s3_client *c, struct tally_errmsg *msg)
 	return err;
 }
 
+/* Move to the virtual host only if the server demands it. One that has no
+ * virtual hosts would take the start of the object's name for the bucket. */
+static int exchange_in_any_style(struct s3_client *c, struct tally_errmsg *msg)
+{
+	int err = exchange(c, msg);
+
+	if (!c->virtual_url)
+		return err;
+	if (c->outcome.needs_virtual_host) {
+		use_virtual_host(c);
+		err = set_url(c, c->request);
+		return err ? err : exchange(c, msg);
+	}
+	if (!err || err == TALLY_ENOTFOUND) { /* The path style works. */
+		free(c->virtual_url);
+		c->virtual_url = NULL;
+	} else if (msg && (err == TALLY_EPERM || err == TALLY_EIO)) {
+		const struct tally_errmsg why = *msg;
+
+		tally_fail(msg, err,
+		    "%s (if the server needs virtual hosts, set addressing_style = virtual in the AWS profile)",
+		    why.text);
+	}
+	return err;
+}
+
 /* Send the request with the current keys, and again if they are rejected and
  * their source has new ones. */
 static int attempt(struct s3_client *c, struct tally_errmsg *msg)
@@ -599,7 +737,7 @@ static int attempt(struct s3_client *c, struct tally_errmsg *msg)
 						    false, &c->keys, msg);
 
 	if (!err)
-		err = exchange(c, msg);
+		err = exchange_in_any_style(c, msg);
 	if (c->has_fixed_keys || !c->outcome.has_bad_keys)
 		return err;
 	rejected = c->keys;
@@ -609,8 +747,9 @@ static int attempt(struct s3_client *c, struct tally_errmsg *msg)
 		    msg, "%s; with the previous credentials", why.text);
 		return find_err;
 	}
-	return s3_credentials_equal(&rejected, &c->keys) ? err
-							 : exchange(c, msg);
+	return s3_credentials_equal(&rejected, &c->keys)
+		   ? err
+		   : exchange_in_any_style(c, msg);
 }
 
 /* Make an attempt if the circuit breaker allows it. An open breaker counts as a

@@ -6,6 +6,7 @@
 #ifndef TALLY_OBJECT_REQUEST_H
 #define TALLY_OBJECT_REQUEST_H
 
+#include "base/libcurl.h"
 #include "object/object_store.h"
 
 #define S3_UNKNOWN UINT64_MAX
@@ -39,12 +40,18 @@ void s3_client_free(struct s3_client *c);
 /* Return the key prefix, which is empty or ends with a slash. */
 const char *s3_client_prefix(const struct s3_client *c);
 
+/* Return the URL of one of Amazon's services, which the caller frees. */
+char *s3_amazon_url(const char *service, const char *region);
 /* Append text to url in the percent-encoding that signatures require. */
 void s3_put_encoded(struct tally_buf *url, const char *text, bool is_path);
 /* Report whether objects of a storage class must be thawed to be read. */
 bool s3_is_archive_class(const char *name);
 /* Parse a decimal number of bytes. */
 bool s3_parse_size(const char *text, uint64_t *out);
+
+/* Like curl_easy_perform(), with limit_ms as the value of the timeout option
+ * `limit`. The lookup of the host does not count towards it. */
+CURLcode s3_perform(CURL *h, CURLoption limit, long limit_ms);
 
 /* Send r and wait for the response. Returns the errors of object_store.h,
  * TALLY_EEXIST for status 412, TALLY_ERANGE for 416,

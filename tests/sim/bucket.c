@@ -5,22 +5,25 @@
 #include "sim/bucket.h"
 
 #include <inttypes.h>
-#include <pthread.h>
-#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <ucontext.h>
 
 #include "base/mem.h"
 #include "lib/object_table.h"
 #include "lib/run.h"
 #include "object/backend.h"
 
-enum { TASKS_MAX = 16, LATENCY_MS = 4, STALL_MS = 45000 };
+enum {
+	TASKS_MAX = 16,
+	STACK_BYTES = 1 << 20,
+	LATENCY_MS = 4,
+	STALL_MS = 45000,
+};
 
 struct task {
-	pthread_t thread;
-	sem_t turn;
+	ucontext_t context;
 	void (*fn)(struct task *t, void *arg);
 	void *arg;
 	const bool *is_dead;
@@ -41,7 +44,7 @@ tally_msec bucket_now_ms, bucket_loss_ms;
 static uint64_t random_state;
 static struct task tasks[TASKS_MAX];
 static size_t task_count;
-static sem_t scheduler;
+static ucontext_t scheduler;
 static tally_msec run_until_ms;
 static struct object_table objects;
 
@@ -57,21 +60,12 @@ static bool chance(unsigned per_10000)
 
 /* --- tasks */
 
-static void await(sem_t *s)
+static void task_main(int index)
 {
-	while (sem_wait(s))
-		;
-}
+	struct task *t = &tasks[index];
 
-static void *task_main(void *arg)
-{
-	struct task *t = arg;
-
-	await(&t->turn);
 	t->fn(t, t->arg);
 	t->has_returned = true;
-	sem_post(&scheduler);
-	return NULL;
 }
 
 static tally_msec clock_now(void *arg)
@@ -88,14 +82,19 @@ static void clock_sleep(tally_msec ms, void *arg)
 void task_start(
     void (*fn)(struct task *t, void *arg), void *arg, const bool *is_dead)
 {
-	struct task *t = &tasks[task_count++];
+	static char stacks[TASKS_MAX][STACK_BYTES];
+	struct task *t = &tasks[task_count];
 
 	*t = (struct task){.fn = fn,
 	    .arg = arg,
 	    .is_dead = is_dead,
 	    .clock = {clock_now, clock_sleep, t}};
-	RUN_MUST(!sem_init(&t->turn, 0, 0));
-	RUN_MUST(!pthread_create(&t->thread, NULL, task_main, t));
+	RUN_MUST(!getcontext(&t->context));
+	t->context.uc_stack =
+	    (stack_t){.ss_sp = stacks[task_count], .ss_size = STACK_BYTES};
+	t->context.uc_link = &scheduler;
+	makecontext(&t->context, (void (*)(void))task_main, 1, (int)task_count);
+	task_count++;
 }
 
 void task_sleep(struct task *t, tally_msec ms)
@@ -110,8 +109,7 @@ void task_sleep(struct task *t, tally_msec ms)
 		return;
 	}
 yield:
-	sem_post(&scheduler);
-	await(&t->turn);
+	RUN_MUST(!swapcontext(&t->context, &scheduler));
 }
 
 bool tasks_run(tally_msec ms)
@@ -129,8 +127,7 @@ bool tasks_run(tally_msec ms)
 			return next != NULL;
 		}
 		bucket_now_ms = MAX(bucket_now_ms, next->wake_ms);
-		sem_post(&next->turn);
-		await(&scheduler);
+		RUN_MUST(!swapcontext(&scheduler, &next->context));
 	}
 }
 
@@ -281,15 +278,10 @@ void bucket_init(uint64_t seed)
 	bucket_faults = (struct bucket_faults){0};
 	bucket_now_ms = 1;
 	bucket_loss_ms = 0;
-	RUN_MUST(!sem_init(&scheduler, 0, 0));
 }
 
 void bucket_fini(void)
 {
-	while (task_count) {
-		RUN_MUST(!pthread_join(tasks[--task_count].thread, NULL));
-		sem_destroy(&tasks[task_count].turn);
-	}
+	task_count = 0;
 	table_clear(&objects);
-	sem_destroy(&scheduler);
 }

@@ -2,8 +2,9 @@
  *
  * A simulated object store, and the scheduler of the tasks that use it.
  *
- * Tasks are threads, but only one runs at a time. Each request takes virtual
- * time, during which the others run, so a seed determines the interleaving.
+ * Each request takes virtual time, during which the other tasks run, so a seed
+ * determines the interleaving. Tasks are coroutines: on a busy machine, threads
+ * would spend most of the time waiting for the kernel to schedule the next.
  */
 #ifndef TALLY_TESTS_SIM_BUCKET_H
 #define TALLY_TESTS_SIM_BUCKET_H

@@ -28,7 +28,7 @@
 enum {
 	NODES = 2,
 	SEEDS = 12,
-	FLAW_SEED = 44, /* which found it last; a search takes a minute */
+	FLAW_SEED = 53, /* which found it last; a search takes a minute */
 	FLAW_SEEDS = 60,
 	RUN_MS = 150000,
 	HEAL_MS = 200000,
@@ -583,6 +583,7 @@ int main(void)
 	const TTest *tests[] = {what_is_called_restorable_restores,
 	    a_collector_without_locks_is_found};
 
+	tally_mem_keep();
 	tally_log_setup("error", TALLY_LOG_TEXT);
 	return RUN_TESTS("repo simulation", tests);
 }

@@ -223,7 +223,7 @@ START_TEST(streams_carry_bulk_data_both_ways)
 }
 END_TEST
 
-/* Interpose on libc to give one name two addresses. */
+/* Interpose on libc to give one name two addresses, and to delay another. */
 int getaddrinfo(const char *host, const char *port,
     const struct addrinfo *hints, struct addrinfo **out)
 {
@@ -234,6 +234,11 @@ int getaddrinfo(const char *host, const char *port,
 	} next = {dlsym(RTLD_NEXT, "getaddrinfo")};
 	int err;
 
+	if (host && strcmp(host, "slow.test") == 0 &&
+	    !(hints->ai_flags & AI_NUMERICHOST)) {
+		(void)poll(NULL, 0, TRANSPORT_HANDSHAKE_MS + 300);
+		host = "127.0.0.1";
+	}
 	if (!host || strcmp(host, "dual.test") != 0)
 		return next.call(host, port, hints, out);
 	err = next.call("127.0.0.1", port, hints, out);
@@ -290,12 +295,35 @@ START_TEST(a_peer_is_gone_only_if_none_of_its_addresses_listens)
 }
 END_TEST
 
+START_TEST(a_slow_lookup_is_outlasted)
+{
+	char address[64], name[80];
+	struct pollfd listener = {
+	    .fd = fix_listen(address, sizeof(address)), .events = POLLIN};
+	struct fix_node peer;
+
+	b = (struct fix_end){
+	    .id = 2, .opts = {.listen = "127.0.0.1:0", .on_gone = on_gone}};
+	fix_start_with(&b);
+	(void)snprintf(name, sizeof(name), "slow.test%s", strchr(address, ':'));
+	transport_set_address(b.l, 1, name);
+	fix_settle(&b);
+	fix_node_open(&peer, &b, 1, CHANNEL_RAFT);
+	fix_await_fds(&b, 1);
+	fix_node_close(&peer); /* which makes b probe the address */
+	ck_assert_int_eq(poll(&listener, 1, FIX_WAIT_S * 1000), 1);
+	(void)close(listener.fd);
+	fix_stop(&b);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {
 	    a_stream_carries_bytes_and_ends,
 	    a_stream_is_emptied_before_it_ends,
 	    stream_ends_with_transport,
+	    a_slow_lookup_is_outlasted,
 	    a_stream_that_cannot_be_opened,
 	    a_stream_that_opens_after_a_newer_one_ends,
 	    streams_carry_bulk_data_both_ways,

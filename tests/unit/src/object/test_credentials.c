@@ -10,6 +10,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "object/credentials.h"
+#include "object/request.h"
 #include "object/sigv4.h"
 
 #define OK(call) ck_assert_msg((call) == 0, "%s: %s", #call, msg.text)
@@ -172,6 +173,25 @@ START_TEST(a_cancellation_ends_a_process)
 }
 END_TEST
 
+START_TEST(a_region_selects_the_domain_of_its_partition)
+{
+	static const char *const urls[][2] = {
+	    {"eu-central-1", "https://sts.eu-central-1.amazonaws.com"},
+	    {"us-gov-west-1", "https://sts.us-gov-west-1.amazonaws.com"},
+	    {"cn-north-1", "https://sts.cn-north-1.amazonaws.com.cn"},
+	    {"eusc-de-east-1", "https://sts.eusc-de-east-1.amazonaws.eu"},
+	    {"us-iso-east-1", "https://sts.us-iso-east-1.c2s.ic.gov"},
+	    {"us-isob-east-1", "https://sts.us-isob-east-1.sc2s.sgov.gov"}};
+
+	for (size_t i = 0; i < sizeof(urls) / sizeof(*urls); i++) {
+		char *url = s3_amazon_url("sts", urls[i][0]);
+
+		ck_assert_str_eq(url, urls[i][1]);
+		free(url);
+	}
+}
+END_TEST
+
 #define EMPTY_HASH                                                             \
 	"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
@@ -216,6 +236,7 @@ int main(void)
 	    a_missing_token_file_is_named,
 	    the_failure_of_a_process_is_explained,
 	    a_cancellation_ends_a_process,
+	    a_region_selects_the_domain_of_its_partition,
 	    signatures_match_the_examples_of_aws};
 
 	return RUN_TESTS_WITHIN("S3 credentials", set_up, tear_down, tests);

@@ -6,7 +6,9 @@
 #include <config.h>
 
 #include <dirent.h>
+#include <dlfcn.h>
 #include <errno.h>
+#include <netdb.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -399,6 +401,33 @@ static void teardown_proxy(void)
 	teardown();
 }
 
+static unsigned lookup_ms;
+static _Atomic unsigned lookups;
+
+/* Interpose on libc: every name is that of the proxy, after lookup_ms. */
+[[gnu::visibility("default")]] int getaddrinfo(const char *, const char *port,
+    const struct addrinfo *hints, struct addrinfo **out)
+{
+	union {
+		void *symbol;
+		typeof(getaddrinfo) *call;
+	} next = {dlsym(RTLD_NEXT, "getaddrinfo")};
+
+	lookups++;
+	usleep(lookup_ms * 1000);
+	return next.call("127.0.0.1", port, hints, out);
+}
+
+static void name_the_proxy(const char *variable)
+{
+	char *url = tally_format(
+	    "http://s3.test%s", strrchr(getenv("AWS_ENDPOINT_URL"), ':'));
+
+	setenv(variable, url, 1);
+	setenv("no_proxy", "*", 1);
+	free(url);
+}
+
 static int get(void)
 {
 	tally_buf_reset(&buf);
@@ -424,7 +453,7 @@ START_TEST(listings_are_distrusted)
 {
 	static const char *const faults[][2] = {{"stray-key", "outside"},
 	    {"web-page", "malformed"}, {"no-token", "no continuation token"},
-	    {"cyclic-tokens 10", "repeats"}, {"endless-tokens", "repeats"}};
+	    {"cyclic-tokens 10", "repeats"}, {"same-object", "repeats"}};
 
 	put("a", "");
 	put("b", "");
@@ -439,6 +468,13 @@ START_TEST(listings_are_distrusted)
 		    TALLY_EIO, faults[i][1]);
 		ck_assert_uint_eq(buf.len, 0);
 	}
+}
+END_TEST
+
+START_TEST(empty_pages_do_not_end_a_listing)
+{
+	fault("empty-pages 1100");
+	expect_list("", NULL, "a=0 ");
 }
 END_TEST
 
@@ -496,6 +532,63 @@ START_TEST(silent_server_times_out)
 	reopen((struct object_store_opts){.attempts = 4, .stall_s = 1});
 	fault("hang 1");
 	FAILS(get(), TALLY_ECONN, "timed out");
+}
+END_TEST
+
+START_TEST(a_server_can_demand_virtual_hosts)
+{
+	uint64_t size;
+
+	fault("virtual-only:PathStyleDomainForbidden");
+	FAILS(get(), TALLY_EPERM, "PathStyleDomainForbidden"); /* an address */
+	name_the_proxy("AWS_ENDPOINT_URL");
+	reopen((struct object_store_opts){0});
+	put("x", "1");
+	reopen((struct object_store_opts){0});
+	expect_list("", NULL, "x=1 ");
+	reopen((struct object_store_opts){0});
+	OK(object_stat(store, "x", &size, &msg));
+	ck_assert_uint_eq(size, 1);
+	reopen((struct object_store_opts){0});
+	FAILS(object_stat(store, "y", &size, &msg), TALLY_ENOTFOUND, "/y");
+}
+END_TEST
+
+static void select_style(const char *style)
+{
+	char *text = tally_format(
+	    "[default]\ns3 =\n  a = b\n  addressing_style = %s\n", style);
+
+	write_file(dir, "config", text);
+	free(text);
+	ck_assert_int_eq(chdir(dir), 0);
+	setenv("AWS_CONFIG_FILE", "config", 1);
+}
+
+START_TEST(the_profile_selects_the_addressing_style)
+{
+	struct object_store *other;
+
+	select_style("virtual");
+	reopen((struct object_store_opts){0});
+	put("x", ""); /* an address has no virtual hosts */
+	name_the_proxy("AWS_ENDPOINT_URL");
+	fault("virtual-only:Unheard");
+	reopen((struct object_store_opts){0});
+	OK(get());
+	select_style("virtual\nendpoint_url = http://another.test");
+	reopen((struct object_store_opts){0});
+	FAILS(get(), TALLY_EPERM, "addressing_style = virtual");
+	select_style("auto");
+	reopen((struct object_store_opts){0});
+	FAILS(get(), TALLY_EPERM, "addressing_style = virtual");
+	select_style("path");
+	fault("virtual-only:PathStyleDomainForbidden");
+	reopen((struct object_store_opts){0});
+	FAILS(get(), TALLY_EPERM, "PathStyleDomainForbidden");
+	select_style("host");
+	FAILS(object_store_open(location, NULL, &other, &msg), TALLY_EINVAL,
+	    "addressing_style");
 }
 END_TEST
 
@@ -607,9 +700,28 @@ START_TEST(instance_role_is_used)
 	drop_credentials();
 	unsetenv("AWS_EC2_METADATA_DISABLED");
 	setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://127.0.0.1:1", 1);
-	FAILS(get(), TALLY_EPERM, "no S3 credentials");
+	FAILS(get(), TALLY_EPERM, "hop limit");
 	set_proxy_url("AWS_EC2_METADATA_SERVICE_ENDPOINT", "/");
 	OK(get());
+}
+END_TEST
+
+/* Each lookup takes longer than the timeout of what follows it. */
+START_TEST(slow_lookups_are_outlasted)
+{
+	drop_credentials();
+	name_the_proxy("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+	unsetenv("AWS_EC2_METADATA_DISABLED");
+	lookup_ms = 1100;
+	OK(get());
+	name_the_proxy("AWS_ENDPOINT_URL");
+	reopen((struct object_store_opts){.attempts = 1});
+	lookup_ms = 5300;
+	lookups = 0;
+	OK(get());
+	reopen((struct object_store_opts){0});
+	OK(get());
+	ck_assert_uint_eq(lookups, 1);
 }
 END_TEST
 
@@ -650,11 +762,14 @@ int main(void)
 	    a_failed_read_is_not_an_absent_object};
 	const TTest *proxy[] = {probe_is_repeatable, large_objects_round_trip,
 	    probe_finds_faulty_conditions, listings_are_distrusted,
-	    transient_errors_are_retried, throttling_is_outlasted,
-	    truncated_bodies_are_errors, silent_server_times_out,
+	    empty_pages_do_not_end_a_listing, transient_errors_are_retried,
+	    throttling_is_outlasted, truncated_bodies_are_errors,
+	    silent_server_times_out, a_server_can_demand_virtual_hosts,
+	    the_profile_selects_the_addressing_style,
 	    credentials_file_is_reread, process_is_rerun_on_rejection,
 	    failed_refresh_retains_credentials, instance_role_is_used,
-	    container_role_is_used, web_identity_is_used};
+	    container_role_is_used, web_identity_is_used,
+	    slow_lookups_are_outlasted};
 	int status;
 
 	if (getenv("TEST_PROXY"))
