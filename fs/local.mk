@@ -145,14 +145,16 @@ bin_PROGRAMS += tallyfs
 tallyfs_SOURCES = %D%/background.c %D%/background.h %D%/main.c \
 	%D%/nosymfollow.c %D%/nosymfollow.h
 tallyfs_LDADD = libfs.a $(LIBTALLY) $(FUSE_LIBS) -lm
-# mount -t tallyfs
+# For mount -t tallyfs, and for the type that /proc/mounts shows. With that one,
+# mount(8) would otherwise run libfuse's helper, which adds suid and dev.
 install_fs = install-mount-helper
 install-mount-helper:
 	$(MKDIR_P) '$(DESTDIR)$(mounthelperdir)'
 	cd '$(DESTDIR)$(mounthelperdir)' && if test -w .; then \
-		rm -f mount.tallyfs && ln -s '$(bindir)/tallyfs' mount.tallyfs; \
+		rm -f mount.tallyfs mount.fuse.tallyfs && \
+		ln -s '$(bindir)/tallyfs' mount.tallyfs && ln -s mount.tallyfs mount.fuse.tallyfs; \
 	else \
 		echo 'warning: for fstab, root must link $(mounthelperdir)/mount.tallyfs to $(bindir)/tallyfs' >&2; \
 	fi
 uninstall-hook:
-	rm -f '$(DESTDIR)$(mounthelperdir)/mount.tallyfs'
+	rm -f '$(DESTDIR)$(mounthelperdir)'/mount.tallyfs '$(DESTDIR)$(mounthelperdir)'/mount.fuse.tallyfs

@@ -98,6 +98,7 @@ static int fs_init(
 	    .gid = getegid(),
 	    .began_ns = tally_clock_real_ns(),
 	    .is_read_only = opts->read_only,
+	    .is_sync = opts->sync,
 	    .maps_shared = opts->shared_mmap || opts->read_only,
 	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
 	    .invalidate = ops_invalidate,
@@ -331,16 +332,17 @@ static enum inode_space first_space(struct fs *fs)
 static int serve(
     struct fuse_session *se, struct fs *fs, const struct options *opts)
 {
-	struct fuse_loop_config *loop = fuse_loop_cfg_create();
+	const struct channel_opts channel = {
+	    .threads_max = remote_patience_ms(fs->remote) ? THREADS_PATIENT_MAX
+							  : THREADS_MAX,
+	    /* Workers are woken in turn, so a few stay in the CPU's cache. */
+	    .idle_max =
+		(unsigned)MIN(THREADS_SPARE + get_nprocs(), THREADS_MAX),
+	    .on_release = ops_announce_release,
+	    .arg = fs};
 	int rc;
 
-	tally_assert(loop);
-	fuse_loop_cfg_set_max_threads(loop,
-	    remote_patience_ms(fs->remote) ? THREADS_PATIENT_MAX : THREADS_MAX);
-	/* The kernel wakes workers in turn, so a few stay
-	 * in the CPU's cache. */
-	fuse_loop_cfg_set_idle_threads(
-	    loop, (unsigned)MIN(THREADS_SPARE + get_nprocs(), THREADS_MAX));
+	supervisor_attach(fuse_session_fd(se));
 	for (unsigned space = 0; space < SPACES; space++)
 		if (fs->cache[space])
 			fs->invalidators[space] = invalidator_new(fs, space);
@@ -348,8 +350,6 @@ static int serve(
 	locks_start(fs->locks);
 	writeback_start(fs->writeback);
 	if (supervisor_generation() > 1) {
-		/* libfuse sends no notifications before this. */
-		supervisor_resume(se);
 		ops_restore(fs);
 	} else {
 		tally_log(TALLY_LOG_INFO, "mounted",
@@ -358,12 +358,11 @@ static int serve(
 	}
 	invalidator_start(fs->invalidators[first_space(fs)]);
 	trimmer_start(fs->trimmer);
-	rc = fuse_session_loop_mt(se, loop);
+	rc = channel_serve(se, &channel);
 	if (rc < 0)
 		tally_log(TALLY_LOG_CRITICAL,
 		    "cannot receive requests from the kernel; unmounting",
 		    F_STR("error", strerror(-rc)), F_END);
-	fuse_loop_cfg_destroy(loop);
 	ops_set_session(NULL);
 	writeback_stop(fs->writeback);
 	if (supervisor_has_handed_over())
@@ -407,10 +406,14 @@ static void unmount_lazily(const char *path)
 static int run_mounted(struct fuse_session *se, struct fs *fs,
     const struct options *opts, int inherited_fd, int log_fd)
 {
+	const int rc = channel_init(se, fs->maps_shared);
 	int err = TALLY_EIO;
 
-	if (channel_start(se, fs->maps_shared, ops_announce_release) == 0 &&
-	    fuse_daemonize(opts->foreground) == 0) {
+	if (rc) {
+		(void)fprintf(stderr,
+		    "tallyfs: cannot answer the kernel's INIT request: %s\n",
+		    strerror(-rc));
+	} else if (fuse_daemonize(opts->foreground) == 0) {
 		if (log_fd >= 0) {
 			(void)dup2(log_fd, STDERR_FILENO);
 			(void)close(log_fd);
@@ -443,7 +446,8 @@ static void ignore_stop_signals(void)
 
 static bool mount_anew(struct fuse_session *se, const struct options *opts)
 {
-	if (fuse_session_mount(se, opts->mountpoint) != 0)
+	if (!dropper_check_kernel(opts->mountpoint) ||
+	    fuse_session_mount(se, opts->mountpoint) != 0)
 		return false;
 	if (!opts->no_symfollow || nosymfollow_apply(opts->mountpoint, true))
 		return true;

@@ -3,10 +3,13 @@
 
 #include "fs/options.h"
 
+#include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <grp.h>
 #include <limits.h>
 #include <pwd.h>
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,7 +25,7 @@
 #include "fs/util/tree.h"
 #include "wire/path.h"
 
-enum { OPTIONS_HELP = 1, OPTIONS_VERSION };
+enum { OPTIONS_HELP = 1, OPTIONS_VERSION, OPTIONS_REMOUNT };
 
 #define OPT(text, field)                                                       \
 	{                                                                      \
@@ -33,7 +36,7 @@ enum { OPTIONS_HELP = 1, OPTIONS_VERSION };
 	{                                                                      \
 		text, (unsigned long)UINT_MAX, key                             \
 	}
-#define DISCARD(text) KEY(text, FUSE_OPT_KEY_DISCARD)
+#define KEEP(text) KEY(text, FUSE_OPT_KEY_KEEP)
 
 static const struct fuse_opt options_table[] = {
     OPT("tenant=%s", tenant),
@@ -49,30 +52,41 @@ static const struct fuse_opt options_table[] = {
     OPT("timeout=%s", timeout),
     OPT("subdir=%s", subdir),
     OPT("nosymfollow", no_symfollow),
+    {"symfollow", offsetof(struct options, no_symfollow), 0},
+    OPT("sync", sync),
+    {"async", offsetof(struct options, sync), 0},
+    OPT("user=", names_user),
     OPT("shared_mmap", shared_mmap),
     OPT("ro", read_only),
     {"rw", offsetof(struct options, read_only), 0},
-    KEY("ro", FUSE_OPT_KEY_KEEP),
-    KEY("rw", FUSE_OPT_KEY_KEEP),
+    KEEP("ro"),
+    KEEP("rw"),
+    KEEP("sync"),
+    KEEP("async"),
+    KEY("remount", OPTIONS_REMOUNT),
     OPT("-f", foreground),
     KEY("-h", OPTIONS_HELP),
     KEY("--help", OPTIONS_HELP),
     KEY("-V", OPTIONS_VERSION),
     KEY("--version", OPTIONS_VERSION),
-    /* These fstab options are for mount(8). */
-    DISCARD("_netdev"),
-    DISCARD("defaults"),
-    DISCARD("auto"),
-    DISCARD("noauto"),
-    DISCARD("nofail"),
-    DISCARD("user"),
-    DISCARD("nouser"),
-    DISCARD("users"),
-    DISCARD("owner"),
-    DISCARD("group"),
-    DISCARD("relatime"), /* the kernel's default, which libfuse refuses */
     FUSE_OPT_END,
 };
+
+/* Patterns of the generic options that have nothing to change in the mount. */
+static const char *const options_ignored[] = {
+    /* These are for mount(8) and the programs that run it. */
+    "_netdev", "defaults", "auto", "noauto", "nofail", "user", "nouser",
+    "users", "nousers", "owner", "noowner", "group", "nogroup", "comment=*",
+    "helper=*", "uhelper=*", "[xX]-*",
+    /* Reads never set atime, and a change sets its own times and version. */
+    "atime", "diratime", "nodiratime", "relatime", "norelatime", "strictatime",
+    "nostrictatime", "lazytime", "nolazytime", "iversion", "noiversion",
+    /* The kernel ignores these itself. */
+    "mand", "nomand", "silent", "loud", NULL};
+/* Of those, these would change access, and only mount(8) can apply them. */
+static const char *const options_not_ignored[] = {"X-mount.idmap*",
+    "X-mount.subdir*", "X-mount.owner*", "X-mount.group*", "X-mount.mode*",
+    NULL};
 
 static const char options_help[] =
     "usage: tallyfs [-f] [-o OPTION[,OPTION...]] SOURCE MOUNTPOINT\n"
@@ -123,6 +137,13 @@ static bool options_names_secret(const char *option)
 	return false;
 }
 
+static bool options_match(const char *const *patterns, const char *option)
+{
+	while (*patterns && fnmatch(*patterns, option, 0) != 0)
+		patterns++;
+	return *patterns;
+}
+
 /* Handle the operands, and pass unknown options on to libfuse. */
 static int options_other(
     void *data, const char *arg, int key, struct fuse_args *out)
@@ -140,6 +161,11 @@ static int options_other(
 		    fuse_pkgversion());
 		o->done = true;
 		return 0;
+	case OPTIONS_REMOUNT:
+		(void)fputs(
+		    "tallyfs: remount is not supported; unmount, and mount again\n",
+		    stderr);
+		return -1;
 	case FUSE_OPT_KEY_NONOPT:
 		if (!*arg) {
 			(void)fputs(
@@ -154,9 +180,14 @@ static int options_other(
 			o->mountpoint = tally_strdup(arg);
 		return 0;
 	default:
-		if (strncmp(arg, "x-", 2) == 0 ||
-		    strncmp(arg, "comment=", 8) == 0)
-			return 0;
+		if (options_match(options_ignored, arg))
+			return options_match(options_not_ignored, arg);
+		if (strstr(arg, "context=") &&
+		    access("/sys/fs/selinux/enforce", F_OK)) {
+			(void)fprintf(
+			    stderr, "tallyfs: %s needs SELinux\n", arg);
+			return -1;
+		}
 		if (!options_names_secret(arg))
 			return 1;
 		(void)fprintf(stderr,
@@ -348,7 +379,9 @@ static int options_for_fuse(struct options *o)
 	struct tally_buf b = tally_buf(SIZE_MAX);
 	int bad;
 
-	tally_buf_str(&b, "-odefault_permissions,subtype=tallyfs,fsname=");
+	/* After user=NAME, mount(8) adds suid and dev by itself. */
+	tally_buf_str(&b, o->names_user ? "-onosuid,nodev," : "-o");
+	tally_buf_str(&b, "default_permissions,subtype=tallyfs,fsname=");
 	for (const char *p = o->source; *p; p++) {
 		if (*p == ',' || *p == '\\')
 			tally_buf_u8(&b, '\\');
@@ -444,22 +477,61 @@ static int options_complete(struct options *o)
 	return options_for_fuse(o);
 }
 
-/* mount(8) passes its own flags to a helper; its -f differs from ours. */
-static void options_from_mount(int argc, char **argv, struct options *o)
+/* mount(8) quotes a value with commas, such as an SELinux context, but libfuse
+ * expects each comma to be escaped. */
+static int options_add_list(struct options *o, const char *list)
+{
+	char *arg = tally_alloc(sizeof("-o") + 2 * strlen(list));
+	bool is_quoted = false;
+
+	for (char *out = stpcpy(arg, "-o"); *list; list++) {
+		is_quoted ^= *list == '"';
+		if (is_quoted && *list == ',')
+			*out++ = '\\';
+		*out++ = *list;
+	}
+	(void)fuse_opt_add_arg(&o->fuse, arg);
+	free(arg);
+	return is_quoted
+		   ? options_bad("-o lacks a closing quotation mark", NULL, "")
+		   : 0;
+}
+
+static int options_enter_namespace(const char *path)
+{
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	const int error = fd < 0 || setns(fd, CLONE_NEWNS) ? errno : 0;
+
+	(void)close(fd);
+	return error ? options_bad("cannot enter the namespace of -N: ",
+			   strerror(error), "")
+		     : 0;
+}
+
+/* mount(8) passes its own flags to a helper; its -f differs from ours. Even
+ * with -s, a misspelt tenant= or subdir= must not mount something else. */
+static int options_from_mount(int argc, char **argv, struct options *o)
 {
 	for (int i = 1; i < argc; i++) {
-		const char *a = argv[i];
+		const char *a = argv[i], *value = argv[i + 1];
 
-		if (strcmp(a, "-f") == 0)
-			o->done = true; /* a fake mount */
-		else if (strcmp(a, "-r") == 0)
-			(void)fuse_opt_add_arg(&o->fuse, "-oro");
-		else if (strcmp(a, "-N") == 0 || strcmp(a, "-t") == 0)
+		if (*a == '-' && !a[1 + strspn(a + 1, "fnrsvw")]) {
+			o->done |= strchr(a, 'f') != NULL; /* a fake mount */
+			if (strchr(a, 'r'))
+				(void)fuse_opt_add_arg(&o->fuse, "-oro");
+		} else if (value && strcmp(a, "-o") == 0) {
+			if (options_add_list(o, argv[++i]))
+				return TALLY_EINVAL;
+		} else if (value && strcmp(a, "-N") == 0) {
+			if (options_enter_namespace(argv[++i]))
+				return TALLY_EINVAL;
+		} else if (strcmp(a, "-t") == 0) {
 			i++;
-		else if (strcmp(a, "-n") != 0 && strcmp(a, "-s") != 0 &&
-			 strcmp(a, "-v") != 0 && strcmp(a, "-w") != 0)
+		} else {
 			(void)fuse_opt_add_arg(&o->fuse, a);
+		}
 	}
+	return 0;
 }
 
 int options_parse(int argc, char **argv, struct options *out)
@@ -481,8 +553,8 @@ int options_parse(int argc, char **argv, struct options *out)
 		return TALLY_EINVAL;
 	}
 	(void)fuse_opt_add_arg(&out->fuse, "tallyfs");
-	if (helper)
-		options_from_mount(argc, argv, out);
+	if (helper && options_from_mount(argc, argv, out))
+		return TALLY_EINVAL;
 	for (int i = 1; i < argc && !helper; i++)
 		(void)fuse_opt_add_arg(&out->fuse, argv[i]);
 	if (fuse_opt_parse(&out->fuse, out, options_table, options_other))

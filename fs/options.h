@@ -27,6 +27,8 @@ struct options {
 	int no_symfollow;
 	int shared_mmap;
 	int read_only;
+	int sync;
+	int names_user; /* user=NAME is given */
 
 	bool coherent; /* caching is enabled */
 	unsigned lease_s;

@@ -5,19 +5,12 @@
 
 #include <dlfcn.h>
 #include <fcntl.h>
-#include <poll.h>
-#include <pthread.h>
 #include <stdarg.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/sysmacros.h>
 #include <unistd.h>
 
 enum { LISTEN_FDS_START = 3 }; /* sd_listen_fds(3) */
-enum { FUSE_MAJOR = 10, FUSE_MINOR = 229 };
-
-int __poll(struct pollfd *fds, nfds_t count, int timeout_ms);
 
 /* libuv closes descriptors with syscall(SYS_close), which is not intercepted,
  * so each reuse of a number would be reported as a race. */
@@ -35,28 +28,6 @@ long syscall(long number, ...)
 		return close((int)a[0]);
 	next = dlsym(RTLD_NEXT, "syscall");
 	return next(number, a[0], a[1], a[2], a[3], a[4], a[5]);
-}
-
-/* libfuse cancels its threads while they wait for /dev/fuse, and the sanitizer
- * loses track of a thread that is cancelled in a blocking call. Wait in glibc's
- * other name for poll(), which is not intercepted. */
-ssize_t read(int fd, void *buf, size_t len)
-{
-	static _Atomic(typeof(&read)) next;
-	struct stat st;
-	ssize_t n;
-	int cancel;
-
-	if (!next)
-		next = dlsym(RTLD_NEXT, "read");
-	if (fstat(fd, &st) || st.st_rdev != makedev(FUSE_MAJOR, FUSE_MINOR))
-		return next(fd, buf, len);
-	if (__poll(&(struct pollfd){fd, POLLIN, 0}, 1, -1) < 0)
-		return -1;
-	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
-	n = next(fd, buf, len);
-	(void)pthread_setcancelstate(cancel, &cancel);
-	return n;
 }
 
 /* The sanitizer orders a write before a later read only for a descriptor that

@@ -230,7 +230,6 @@ void blob_set_dirty(struct inode *n, bool is_dirty)
 static void clear_truncations(struct inode *n, const struct handle *kept)
 {
 	inode_lock(n);
-	/* cppcheck-suppress nullPointerRedundantCheck ; only kept is NULL */
 	handle_each(h, n)
 	{
 		if (h != kept)

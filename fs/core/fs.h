@@ -66,6 +66,7 @@ struct fs {
 	bool has_tenant;  /* a tenant other than the default */
 	bool maps_shared; /* MAP_SHARED is allowed on direct_io files */
 	bool is_read_only;
+	bool is_sync;            /* every open has O_SYNC */
 	bool has_lost_changes;   /* that the previous worker had buffered */
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */

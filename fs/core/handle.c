@@ -65,7 +65,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 		    .uid = c->uid,
 		    .gid = c->gid};
 	h = handle_new(fs, n, r);
-	h->flags = flags;
+	h->flags = fs->is_sync ? flags | O_SYNC : flags;
 	h->session = flags & O_TRUNC ? c->fence.session : 0;
 	h->job = flags & O_TRUNC ? c->fence.job : 0;
 	h->job_uid = c->fence.job_uid;

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/log.h"
@@ -393,17 +394,13 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 
 static void ops_init(void *userdata, struct fuse_conn_info *conn)
 {
-	const struct fs *fs = userdata;
-
-	(void)fs;
+	(void)userdata;
 	conn->want &= ~(unsigned)FUSE_CAP_HANDLE_KILLPRIV;
 	/* Beyond this limit, later requests would overtake a RELEASE. */
 	conn->max_background = UINT16_MAX;
 	conn->congestion_threshold = READAHEADS_MAX;
-#ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP /* otherwise channel.c requests it */
-	if (fs->maps_shared)
-		conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
-#endif
+	conn->max_write =
+	    MIN(conn->max_write, CHANNEL_DATA_PAGES * (unsigned)getpagesize());
 	if (!(conn->capable & FUSE_CAP_ATOMIC_O_TRUNC))
 		tally_log(TALLY_LOG_WARN,
 		    "this kernel cannot merge O_TRUNC with a write; readers may see empty values",

@@ -19,7 +19,7 @@ void ops_set_session(struct fuse_session *se);
 int ops_invalidate(uint64_t id);
 /* Implements fs.prune. */
 void ops_prune(uint64_t *ids, size_t count);
-/* The on_release function of channel_start(). */
+/* Implements channel_opts.on_release. */
 void ops_announce_release(uint64_t fh, void *userdata);
 /* Maps each inode to its file type. */
 inode_select_fn ops_select;

@@ -4,43 +4,31 @@
 #include "fs/supervisor/channel.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/fuse.h>
 #include <poll.h>
-#include <pthread.h>
-#include <stdatomic.h>
-#include <string.h>
+#include <signal.h>
+#include <stdlib.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "base/clock.h"
 #include "base/log.h"
+#include "base/mem.h"
 #include "base/test_hooks.h"
+#include "base/thread.h"
 #include "fs/supervisor/supervisor.h"
 
-/* Offsets in the request and reply headers and in INIT (linux/fuse.h). All
- * fields are in host byte order. */
+/* In flags2 of INIT. Some installed linux/fuse.h lack them. */
 enum {
-	CHANNEL_OPCODE = 4,
-	CHANNEL_LOOKUP = 1,
-	CHANNEL_OPEN = 14,
-	CHANNEL_READ = 15,
-	CHANNEL_RELEASE = 18,
-	CHANNEL_INIT = 26,
-	CHANNEL_IN_UNIQUE = 8,
-	CHANNEL_IN_HEAD = 40,
-	CHANNEL_IN_FLAGS = CHANNEL_IN_HEAD + 12,
-	CHANNEL_IN_FLAGS2 = CHANNEL_IN_HEAD + 16,
-	CHANNEL_OUT_UNIQUE = 8,
-	CHANNEL_OUT_HEAD = 16,
-	CHANNEL_OUT_FLAGS = 12, /* after the header */
-	CHANNEL_OUT_FLAGS2 = 32,
-	CHANNEL_OUT_LEN = 64,
-	CHANNEL_EXT = 1 << 30, /* flags2 is valid */
-	CHANNEL_MMAP = 1 << 4, /* in flags2: FUSE_DIRECT_IO_ALLOW_MMAP */
+	CHANNEL_MMAP = 1 << 4, /* FUSE_DIRECT_IO_ALLOW_MMAP */
 	/* FUSE_NO_EXPORT_SUPPORT: a forgotten node ID cannot be looked up, so
 	 * there are no persistent file handles. */
 	CHANNEL_NO_EXPORT = 1 << 6,
+	CHANNEL_IO_URING = 1 << 9, /* FUSE_OVER_IO_URING */
 };
+
+/* Interrupts a wait for the end of the session, or for a request. */
+enum { CHANNEL_WAKE = SIGURG, CHANNEL_WAKE_EVERY_MS = 10 };
 
 enum {
 	CHANNEL_SPIN_NS = 50000,
@@ -61,27 +49,82 @@ struct channel_prune {
 	uint32_t reserved[3];
 };
 
-/* The unanswered INIT, if the kernel offers CHANNEL_MMAP; otherwise 0. */
-static _Atomic uint64_t channel_init;
-static uint32_t channel_flags2; /* to add to that reply */
-static void (*channel_on_release)(uint64_t fh, void *userdata);
-/* Held by the one thread that waits for the next request. */
-static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
-/* Set in that thread. Its destructor unlocks, because libfuse ends idle threads
- * and cancels the others. */
-static pthread_key_t channel_holder;
+static struct {
+	struct fuse_session *se;
+	struct channel_opts opts;
+	pthread_t main;
+	/* Held by the one thread that waits for the next request. */
+	pthread_mutex_t turn;
+	unsigned misses;          /* protected by turn */
+	_Atomic pthread_t reader; /* the thread that is in read(2), or 0 */
+	_Atomic int error;        /* of that call */
+	pthread_mutex_t lock; /* protects the rest; a thread exits with it */
+	pthread_cond_t exited;
+	unsigned threads;
+	unsigned idle; /* those that have no request */
+} state = {
+    .turn = PTHREAD_MUTEX_INITIALIZER, .lock = PTHREAD_MUTEX_INITIALIZER};
+
 static thread_local bool channel_has_turn;
-/* Bytes of the last request in the buffer that libfuse reuses for a thread. */
-static thread_local size_t channel_used;
-static unsigned channel_misses; /* protected by channel_turn */
 
-static uint32_t channel_u32(const uint8_t *p)
+/* --- INIT */
+
+/* Give libfuse the request, and intercept its reply by letting a pipe stand in
+ * for the device. Returns the length of the reply, or -1. */
+static ssize_t channel_get_reply(struct fuse_session *se,
+    struct supervisor_init request, void *out, size_t size)
 {
-	uint32_t v;
+	const int fd = fuse_session_fd(se), device = dup(fd);
+	ssize_t len = -1;
+	int ends[2];
 
-	memcpy(&v, p, sizeof(v));
-	return v;
+	/* Requests must not bypass the turn. */
+	request.in.flags2 &= ~(uint32_t)CHANNEL_IO_URING;
+	if (device >= 0 && pipe2(ends, O_NONBLOCK) == 0) {
+		(void)dup2(ends[1], fd);
+		fuse_session_process_buf(se, &(struct fuse_buf){.mem = &request,
+						 .size = sizeof(request)});
+		if (dup3(device, fd, O_CLOEXEC) == fd)
+			len = read(ends[0], out, size);
+		(void)close(ends[0]);
+		(void)close(ends[1]);
+	}
+	(void)close(device);
+	return len;
 }
+
+int channel_init(struct fuse_session *se, bool maps_shared)
+{
+	const uint32_t wanted =
+	    CHANNEL_NO_EXPORT | (maps_shared ? CHANNEL_MMAP : 0);
+	struct supervisor_init *saved = supervisor_init_request();
+	const int fd = fuse_session_fd(se);
+	union {
+		struct supervisor_init init;
+		uint8_t bytes[FUSE_MIN_READ_BUFFER];
+	} request = {};
+	struct {
+		struct fuse_out_header head;
+		struct fuse_init_out out;
+	} reply = {};
+	ssize_t len;
+
+	if (!supervisor_is_inherited()) {
+		if (read(fd, &request, sizeof(request)) < 0)
+			return -errno;
+		*saved = request.init;
+	}
+	len = channel_get_reply(se, *saved, &reply, sizeof(reply));
+	if (len < 0)
+		return -errno;
+	if (reply.head.error || supervisor_is_inherited())
+		return reply.head.error;
+	reply.out.flags |= saved->in.flags & FUSE_INIT_EXT;
+	reply.out.flags2 |= saved->in.flags2 & wanted;
+	return write(fd, &reply, (size_t)len) < 0 ? -errno : 0;
+}
+
+/* --- reading requests */
 
 /* Poll briefly before sleeping: the next request often follows at once, and a
  * wakeup costs more than serving it. Back off when that does not help, as when
@@ -93,18 +136,13 @@ static void channel_spin(int fd)
 
 	if (poll(&next, 1, 0) != 0)
 		return;
-	if (++channel_misses > CHANNEL_MISSES_MAX &&
-	    channel_misses % CHANNEL_SPIN_EVERY)
+	if (++state.misses > CHANNEL_MISSES_MAX &&
+	    state.misses % CHANNEL_SPIN_EVERY)
 		return;
 	while (poll(&next, 1, 0) == 0)
 		if (tally_clock_mono_ns() >= until)
 			return;
-	channel_misses = 0;
-}
-
-static void channel_unlock(void *turn)
-{
-	(void)pthread_mutex_unlock(turn);
+	state.misses = 0;
 }
 
 void channel_pass_turn(void)
@@ -112,120 +150,156 @@ void channel_pass_turn(void)
 	if (!channel_has_turn)
 		return;
 	channel_has_turn = false;
-	(void)pthread_setspecific(channel_holder, NULL);
-	channel_unlock(&channel_turn);
+	(void)pthread_mutex_unlock(&state.turn);
 }
 
 /* A process that is being killed cannot fault in pages, and a request that the
  * kernel cannot copy fails with EIO instead of being resent. Only the start of
  * the buffer is made resident, because all of it would cost 1 MiB
  * per thread. */
-static void channel_touch(volatile uint8_t *buf, size_t len)
+static void channel_touch(volatile uint8_t *buf)
 {
-	for (size_t at = 0; at < len && at <= CHANNEL_RESIDENT;
-	     at += CHANNEL_PAGE)
+	for (size_t at = 0; at <= CHANNEL_RESIDENT; at += CHANNEL_PAGE)
 		buf[at] = 0;
 }
 
-/* libfuse cancels its threads while they wait here. */
-static ssize_t channel_take(int fd, uint8_t *buf, size_t len, void *userdata)
+/* Take the turn and read a request. Returns its length, or 0 if the session has
+ * ended. ENODEV reports an unmount, and ENOENT a request that was withdrawn. */
+static size_t channel_read(void *buf, size_t size)
 {
-	uint32_t opcode = 0;
-	uint64_t fh;
-	ssize_t n;
-	int cancel;
+	const int fd = fuse_session_fd(state.se);
+	ssize_t len = -1;
 
-	tally_poison(buf, channel_used);
-	channel_touch(buf, len);
-	if (!channel_has_turn) {
-		(void)pthread_mutex_lock(&channel_turn);
-		(void)pthread_setspecific(channel_holder, &channel_turn);
-		channel_has_turn = true;
+	channel_touch(buf);
+	if (!channel_has_turn)
+		(void)pthread_mutex_lock(&state.turn);
+	channel_has_turn = true;
+	state.reader = pthread_self();
+	while (len < 0 && !fuse_session_exited(state.se)) {
+		channel_spin(fd);
+		len = read(fd, buf, size);
+		if (len >= 0 || errno == EINTR || errno == ENOENT)
+			continue;
+		state.error = errno == ENODEV ? 0 : errno;
+		fuse_session_exit(state.se);
 	}
-	/* ThreadSanitizer loses track of a thread cancelled in poll(). */
-	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
-	channel_spin(fd);
-	(void)pthread_setcancelstate(cancel, &cancel);
-	n = read(supervisor_device(fd, 0), buf, len);
-	channel_used = n > 0 ? (size_t)n : 0;
-	if (n > 0)
-		supervisor_take_request(fd, buf, (size_t)n);
-	if (n >= CHANNEL_IN_HEAD)
-		opcode = channel_u32(buf + CHANNEL_OPCODE);
-	if (opcode == CHANNEL_RELEASE &&
-	    n >= CHANNEL_IN_HEAD + (ssize_t)sizeof(fh)) {
-		memcpy(&fh, buf + CHANNEL_IN_HEAD, sizeof(fh));
-		channel_on_release(fh, userdata);
+	state.reader = 0;
+	return fuse_session_exited(state.se) ? 0 : (size_t)len;
+}
+
+/* --- threads */
+
+static void *channel_work(void *arg);
+
+/* state.lock is held. */
+static void channel_add_thread(void)
+{
+	pthread_t thread;
+
+	if (tally_thread_start(&thread, "request", channel_work, NULL)) {
+		tally_log(TALLY_LOG_ERROR, "cannot start a thread", F_END);
+		return;
 	}
-	if (opcode != CHANNEL_LOOKUP && opcode != CHANNEL_OPEN &&
-	    opcode != CHANNEL_READ && opcode != CHANNEL_RELEASE)
+	(void)pthread_detach(thread);
+	state.threads++;
+	state.idle++;
+}
+
+/* Serve a request. Returns false if too many threads are idle afterwards. */
+static bool channel_process(struct fuse_in_header *head, size_t len)
+{
+	const uint32_t op = head->opcode;
+	/* These come in bursts, and do not wait for the daemon. */
+	const bool is_forget = op == FUSE_FORGET || op == FUSE_BATCH_FORGET;
+	bool is_needed;
+
+	supervisor_take_request(head->unique);
+	if (op == FUSE_RELEASE)
+		state.opts.on_release(
+		    ((struct fuse_release_in *)(head + 1))->fh, state.opts.arg);
+	if (op != FUSE_LOOKUP && op != FUSE_OPEN && op != FUSE_READ &&
+	    op != FUSE_RELEASE)
 		channel_pass_turn();
-	return n;
+	(void)pthread_mutex_lock(&state.lock);
+	if (!is_forget && --state.idle == 0 &&
+	    state.threads < state.opts.threads_max)
+		channel_add_thread();
+	(void)pthread_mutex_unlock(&state.lock);
+
+	fuse_session_process_buf(
+	    state.se, &(struct fuse_buf){.mem = head, .size = len});
+	tally_poison(head, len);
+
+	(void)pthread_mutex_lock(&state.lock);
+	is_needed = is_forget || state.idle < state.opts.idle_max;
+	if (is_needed && !is_forget)
+		state.idle++;
+	(void)pthread_mutex_unlock(&state.lock);
+	return is_needed;
 }
 
-static ssize_t channel_read(int fd, void *buf, size_t len, void *userdata)
+static void *channel_work(void *arg)
 {
-	const uint8_t *p = buf;
-	ssize_t n = channel_take(fd, buf, len, userdata);
-	uint64_t unique;
+	const size_t size = (CHANNEL_DATA_PAGES + 1) * (size_t)getpagesize();
+	void *buf = tally_realloc(NULL, size); /* not zeroed, so not resident */
+	sigset_t wake;
+	size_t len;
 
-	if (n < CHANNEL_IN_FLAGS2 + 4 ||
-	    channel_u32(p + CHANNEL_OPCODE) != CHANNEL_INIT)
-		return n;
-	memcpy(&unique, p + CHANNEL_IN_UNIQUE, sizeof(unique));
-	if ((channel_u32(p + CHANNEL_IN_FLAGS) & CHANNEL_EXT) &&
-	    (channel_u32(p + CHANNEL_IN_FLAGS2) & CHANNEL_MMAP))
-		atomic_store(&channel_init, unique);
-	return n;
+	(void)sigemptyset(&wake);
+	(void)sigaddset(&wake, CHANNEL_WAKE);
+	(void)pthread_sigmask(SIG_UNBLOCK, &wake, NULL);
+	do
+		len = channel_read(buf, size);
+	while (len && channel_process(buf, len));
+	channel_pass_turn();
+	free(buf);
+	(void)pthread_mutex_lock(&state.lock);
+	if (!len)
+		(void)pthread_kill(state.main, CHANNEL_WAKE);
+	state.threads--;
+	(void)pthread_cond_signal(&state.exited);
+	(void)pthread_mutex_unlock(&state.lock);
+	return arg;
 }
 
-/* v[0] is the header, and v[1] the reply to INIT. */
-static void channel_add_flags(const struct iovec *v)
+static void channel_on_wake(int)
 {
-	uint8_t *p = v[1].iov_base;
-	uint32_t flags = channel_u32(p + CHANNEL_OUT_FLAGS) | CHANNEL_EXT;
-	uint32_t flags2 = channel_u32(p + CHANNEL_OUT_FLAGS2) | channel_flags2;
-
-	memcpy(p + CHANNEL_OUT_FLAGS, &flags, sizeof(flags));
-	memcpy(p + CHANNEL_OUT_FLAGS2, &flags2, sizeof(flags2));
 }
 
-static ssize_t channel_writev(
-    int fd, struct iovec *v, int count, void *userdata)
+int channel_serve(struct fuse_session *se, const struct channel_opts *opts)
 {
-	uint64_t unique = atomic_load(&channel_init), mine = 0;
+	const struct sigaction wake = {.sa_handler = channel_on_wake};
+	sigset_t all, old;
 
-	(void)userdata;
-	if (v[0].iov_len >= CHANNEL_OUT_HEAD)
-		memcpy(&mine, (uint8_t *)v[0].iov_base + CHANNEL_OUT_UNIQUE,
-		    sizeof(mine));
-	if (unique && mine == unique && count == 2 &&
-	    v[1].iov_len == CHANNEL_OUT_LEN) {
-		channel_add_flags(v);
-		atomic_store(&channel_init, 0);
+	state.se = se;
+	state.opts = *opts;
+	state.main = pthread_self();
+	tally_cond_init(&state.exited);
+	(void)sigaction(CHANNEL_WAKE, &wake, NULL);
+	(void)sigfillset(&all);
+	(void)pthread_sigmask(SIG_BLOCK, &all, &old);
+	(void)sigdelset(&old, CHANNEL_WAKE);
+	(void)pthread_mutex_lock(&state.lock);
+	channel_add_thread();
+	if (!state.threads)
+		state.error = EAGAIN;
+	(void)pthread_mutex_unlock(&state.lock);
+	while (!state.error && !fuse_session_exited(se))
+		(void)sigsuspend(&old);
+	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
+
+	/* The signal is repeated, since it can arrive just before the read. */
+	(void)pthread_mutex_lock(&state.lock);
+	while (state.threads) {
+		const pthread_t reader = state.reader;
+
+		if (reader)
+			(void)pthread_kill(reader, CHANNEL_WAKE);
+		(void)tally_cond_wait_ms(
+		    &state.exited, &state.lock, CHANNEL_WAKE_EVERY_MS);
 	}
-	return writev(supervisor_device(fd, mine), v, count);
-}
-
-int channel_start(struct fuse_session *se, bool maps_shared,
-    void (*on_release)(uint64_t fh, void *userdata))
-{
-	static const struct fuse_custom_io io = {
-	    .writev = channel_writev, .read = channel_read};
-	int rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
-
-	channel_on_release = on_release;
-	if (pthread_key_create(&channel_holder, channel_unlock))
-		return -EAGAIN;
-	channel_flags2 = CHANNEL_NO_EXPORT | (maps_shared ? CHANNEL_MMAP : 0);
-	/* Custom I/O is a build option from libfuse 3.18. */
-	if (rc != -ENOTSUP)
-		return rc;
-	tally_log(TALLY_LOG_WARN,
-	    "libfuse was built without enable-custom-io: "
-	    "the mount will not survive a crash of tallyfs",
-	    F_END);
-	return 0;
+	(void)pthread_mutex_unlock(&state.lock);
+	return -state.error;
 }
 
 void channel_prune(struct fuse_session *se, uint64_t *ids, size_t count)

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Intercepts libfuse's I/O on /dev/fuse. This lets the supervisor see requests,
- * and can enable FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6), which libfuse supports
- * only from 3.17. Without it, MAP_SHARED fails with ENODEV on direct_io files.
- * That is the only way to refuse a mapping, because mmap(2) sends
- * no request. */
+ * Reads requests from /dev/fuse. libfuse only decodes them and sends replies.
+ *
+ * Its own loops cannot be used, because the close barrier (core/barrier.h) must
+ * learn of a RELEASE before a later request is read, and crash recovery needs
+ * the INIT request and the number of each other one. One thread at a time, that
+ * which has the *turn*, therefore reads. Threads are started on demand.
+ */
 #ifndef TALLY_FS_SUPERVISOR_CHANNEL_H
 #define TALLY_FS_SUPERVISOR_CHANNEL_H
 
@@ -12,11 +14,28 @@
 #include <fuse_lowlevel.h>
 #include <stdint.h>
 
-/* Call after fuse_session_mount(). Returns 0 or a negative errno. on_release
- * gets the file handle of each RELEASE and the session's user data, before any
- * thread reads another request; it must not block. */
-int channel_start(struct fuse_session *se, bool maps_shared,
-    void (*on_release)(uint64_t fh, void *userdata));
+/* The most data in one request. */
+enum { CHANNEL_DATA_PAGES = 256 };
+
+/* Answer the INIT of a new mount, or replay that of an inherited one to
+ * libfuse. Call before forking workers. Returns 0 or a negative errno.
+ *
+ * Unless maps_shared, MAP_SHARED fails with ENODEV on direct_io files. That is
+ * the only way to refuse a mapping, because mmap(2) sends no request. */
+int channel_init(struct fuse_session *se, bool maps_shared);
+
+struct channel_opts {
+	unsigned threads_max;
+	unsigned idle_max;
+	/* Gets the file handle of each RELEASE, before any thread reads another
+	 * request. It must not block. */
+	void (*on_release)(uint64_t fh, void *arg);
+	void *arg;
+};
+
+/* Serve requests until an unmount or one of libfuse's signal handlers ends the
+ * session. Main thread. Returns 0 or a negative errno. */
+int channel_serve(struct fuse_session *se, const struct channel_opts *opts);
 
 /* Let another thread read requests; call this before anything that may wait.
  *

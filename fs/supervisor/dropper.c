@@ -4,6 +4,7 @@
 #include "fs/supervisor/dropper.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <linux/fuse.h>
 #include <linux/futex.h>
@@ -11,6 +12,8 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -31,8 +34,7 @@ enum {
 	WAIT_MS = 10000,
 	WAITERS_MAX = 32,
 	EXIT_POLL_NS = 50000000,
-	TAKEOVER_MS = 1000,  /* for the service's next process to take over */
-	REQUEST_PAGES = 258, /* libfuse's largest request */
+	TAKEOVER_MS = 1000, /* for the service's next process to take over */
 };
 
 struct drop {
@@ -74,7 +76,7 @@ static void dropper_write(uint64_t unique, int32_t code, void *p, size_t len)
 /* Only a store raises the size, and the kernel ignores an empty one. It sets
  * the size before it copies the data (fuse_notify_store() in fs/fuse/dev.c), so
  * a byte at an invalid address does that without changing any content. */
-static void dropper_raise(uint64_t id, uint64_t size)
+static void dropper_raise(struct fuse_session *se, uint64_t id, uint64_t size)
 {
 	struct fuse_notify_store_out last = {
 	    .nodeid = id, .offset = size - 1, .size = 1};
@@ -82,7 +84,7 @@ static void dropper_raise(uint64_t id, uint64_t size)
 	    sizeof(head) + sizeof(last) + 1, FUSE_NOTIFY_STORE, 0};
 	const struct iovec v[] = {
 	    {&head, sizeof(head)}, {&last, sizeof(last)}, {NULL, 1}};
-	ssize_t written = writev(fuse_session_fd(state.se), v, 3);
+	ssize_t written = writev(fuse_session_fd(se), v, 3);
 
 	(void)written; /* EFAULT */
 }
@@ -94,7 +96,7 @@ static void dropper_drop(const struct drop *d)
 	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
 	if (!d->size)
 		return;
-	dropper_raise(d->id, d->size);
+	dropper_raise(state.se, d->id, d->size);
 	/* That has left a page, which would split the next readahead in two. */
 	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
 }
@@ -102,7 +104,7 @@ static void dropper_drop(const struct drop *d)
 /* If the process outlives all workers, a drop is waiting for a request. */
 static void *dropper_rescue(void *arg)
 {
-	const size_t size = REQUEST_PAGES * (size_t)getpagesize();
+	const size_t size = (CHANNEL_DATA_PAGES + 1) * (size_t)getpagesize();
 	struct fuse_in_header *rq;
 
 	while (poll(&(struct pollfd){.fd = state.socket}, 1, -1) < 1)
@@ -139,6 +141,87 @@ static void *dropper_rescue(void *arg)
 		    INT_MAX, NULL, NULL, 0);
 	}
 	_exit(0);
+}
+
+/* --- the check of the kernel */
+
+enum { TRIAL_ID = FUSE_ROOT_ID + 1, TRIAL_SIZE = 5000 };
+
+static void dropper_trial_lookup(fuse_req_t req, fuse_ino_t, const char *)
+{
+	const struct fuse_entry_param empty = {
+	    .ino = TRIAL_ID, .attr = {.st_mode = S_IFREG, .st_nlink = 1}};
+
+	(void)fuse_reply_entry(req, &empty);
+}
+
+/* Check that the size of a file in se, which is mounted on dir, rises. Returns
+ * NULL, or what went wrong. */
+static const char *dropper_trial(struct fuse_session *se, const char *dir)
+{
+	const pid_t server = fork();
+	struct statx st = {};
+	const char *problem = NULL;
+	char *path;
+	int fd;
+
+	if (server < 0)
+		tally_die("cannot mount", "fork", tally_err_from_errno(errno));
+	if (server == 0) {
+		(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+		_exit(fuse_session_loop(se));
+	}
+	path = tally_format("%s/file", dir);
+	fd = open(path, O_PATH);
+	if (fd >= 0)
+		dropper_raise(se, TRIAL_ID, TRIAL_SIZE);
+	if (fd < 0 ||
+	    statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &st))
+		problem = strerror(errno);
+	else if (st.stx_size != TRIAL_SIZE)
+		problem =
+		    "this kernel does not raise a file's size at FUSE_NOTIFY_STORE, "
+		    "so reads after a lock could be wrong; use another kernel";
+	(void)close(fd);
+	(void)kill(server, SIGKILL);
+	(void)waitpid(server, NULL, 0);
+	free(path);
+	return problem;
+}
+
+bool dropper_check_kernel(const char *mountpoint)
+{
+	const struct fuse_lowlevel_ops ops = {.lookup = dropper_trial_lookup};
+	char name[] = "tallyfs-trial", temporary[] = "/tmp/tallyfs-XXXXXX";
+	struct fuse_args args = FUSE_ARGS_INIT(1, (char *[]){name});
+	struct fuse_session *se =
+	    fuse_session_new(&args, &ops, sizeof(ops), NULL);
+	bool has_temporary, uses_temporary, works = false;
+	sigset_t all, old;
+
+	/* An interruption would leave a dead mount. */
+	(void)sigfillset(&all);
+	(void)sigprocmask(SIG_BLOCK, &all, &old);
+	/* Prefer a place where no program is waiting for a mount. */
+	has_temporary = mkdtemp(temporary);
+	uses_temporary =
+	    has_temporary && fuse_session_mount(se, temporary) == 0;
+	if (uses_temporary || fuse_session_mount(se, mountpoint) == 0) {
+		const char *problem =
+		    dropper_trial(se, uses_temporary ? temporary : mountpoint);
+
+		fuse_session_unmount(se);
+		works = !problem;
+		if (problem)
+			(void)fprintf(stderr,
+			    "tallyfs: a trial mount has failed: %s\n", problem);
+	}
+	fuse_session_destroy(se);
+	fuse_opt_free_args(&args);
+	if (has_temporary)
+		(void)rmdir(temporary);
+	(void)sigprocmask(SIG_SETMASK, &old, NULL);
+	return works;
 }
 
 /* --- the supervisor and its workers */

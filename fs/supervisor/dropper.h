@@ -25,6 +25,10 @@
 struct caller;
 struct fuse_session;
 
+/* Observe on a trial mount that the kernel lets the dropper raise a size, which
+ * FUSE does not promise. That mount is made in /tmp, or else on mountpoint.
+ * Call before starting threads. Returns false after printing a message. */
+bool dropper_check_kernel(const char *mountpoint);
 /* Fork the dropper, before supervisor_serve(). A failure is logged. */
 void dropper_start(struct fuse_session *se);
 

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/fuse.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -24,7 +23,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
-#include "fs/supervisor/channel.h"
 #include "fs/util/tree.h"
 
 /* From FUSE 7.40, which is newer than some installed linux/fuse.h. */
@@ -33,11 +31,6 @@ static const uint32_t SUPERVISOR_HAS_RESEND = 1u << 7; /* in flags2 */
 
 /* An object's number is its address, tagged with the worker's generation. */
 enum { SUPERVISOR_TAG_BIT = 48, SUPERVISOR_TAG_MAX = 0xffff };
-
-struct supervisor_init {
-	struct fuse_in_header head;
-	struct fuse_init_in in;
-};
 
 /* Shared by the supervisor and its workers. Pages are allocated on
  * first use. */
@@ -67,7 +60,6 @@ static struct {
 	bool is_inherited;     /* the mount was inherited */
 	bool is_stopping;      /* a termination signal was forwarded */
 	bool suspects_request; /* a request may be causing the crashes */
-	_Atomic int clone;     /* this worker's clone of /dev/fuse, or -1 */
 	pthread_mutex_t lock;  /* protects the allocation of records */
 	uint32_t free_inode;   /* no inode record before this one is free */
 	/* Index + 1 of the first free handle record, or 0. They are linked
@@ -75,7 +67,7 @@ static struct {
 	uint64_t free_handle;
 	struct supervisor_pair *pairs;
 	size_t npairs;
-} state = {.clone = -1, .lock = PTHREAD_MUTEX_INITIALIZER};
+} state = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 /* Which inode records are allocated. A free one holds no information, so that
  * its page can be released; it then reads as zeros. Protected by state.lock. */
@@ -106,22 +98,20 @@ static bool supervisor_can_restart(void)
 	return supervisor_can_resend() || state.shared->has_clone;
 }
 
-/* Closing a clone aborts the requests read from it but keeps the mount; see
- * fuse_dev_release() in the kernel's fs/fuse/dev.c. */
+/* Replace this worker's fuse_fd by a clone. Closing that aborts the requests
+ * read from it but keeps the mount; see fuse_dev_release() in the kernel. */
 static void supervisor_clone(int fuse_fd)
 {
 	uint32_t of = (uint32_t)fuse_fd;
 	int fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
 
-	state.shared->has_clone =
-	    fd >= 0 && ioctl(fd, FUSE_DEV_IOC_CLONE, &of) == 0;
-	if (state.shared->has_clone) {
-		state.clone = fd;
-		return;
-	}
-	tally_log(TALLY_LOG_WARN,
-	    "cannot clone /dev/fuse: the mount may not survive a crash",
-	    F_STR("error", strerror(errno)), F_END);
+	state.shared->has_clone = fd >= 0 &&
+				  ioctl(fd, FUSE_DEV_IOC_CLONE, &of) == 0 &&
+				  dup3(fd, fuse_fd, O_CLOEXEC) >= 0;
+	if (!state.shared->has_clone)
+		tally_log(TALLY_LOG_WARN,
+		    "cannot clone /dev/fuse: the mount may not survive a crash",
+		    F_STR("error", strerror(errno)), F_END);
 	if (fd >= 0)
 		(void)close(fd);
 }
@@ -238,27 +228,16 @@ uint64_t supervisor_id(void)
 
 /* --- requests */
 
-void supervisor_take_request(int fuse_fd, const void *buf, size_t len)
+struct supervisor_init *supervisor_init_request(void)
 {
-	const struct fuse_in_header *head = buf;
+	static struct supervisor_init unshared;
 
-	if (!state.shared || len < sizeof(*head))
-		return;
-	supervisor_unique = head->unique;
-	if (head->opcode != FUSE_INIT)
-		return;
-	memcpy(&state.shared->init, buf,
-	    len < sizeof(state.shared->init) ? len
-					     : sizeof(state.shared->init));
-	if (!supervisor_can_resend())
-		supervisor_clone(fuse_fd);
+	return state.shared ? &state.shared->init : &unshared;
 }
 
-int supervisor_device(int fuse_fd, uint64_t unique)
+void supervisor_take_request(uint64_t unique)
 {
-	return state.clone < 0 || unique == state.shared->init.head.unique
-		   ? fuse_fd
-		   : state.clone;
+	supervisor_unique = unique;
 }
 
 uint64_t supervisor_request(void)
@@ -398,19 +377,17 @@ uint64_t supervisor_generation(void)
 	return state.shared ? state.shared->generation : 0;
 }
 
-void supervisor_resume(struct fuse_session *se)
+void supervisor_attach(int fuse_fd)
 {
 	struct fuse_out_header resend = {
 	    .len = sizeof(resend), .error = SUPERVISOR_NOTIFY_RESEND};
-	struct supervisor_init init = state.shared->init;
-	struct fuse_buf buf = {.mem = &init, .size = sizeof(init)};
 
-	/* Replay INIT for libfuse. The kernel ignores the reply. */
-	fuse_session_process_buf(se, &buf);
+	if (!state.shared)
+		return;
 	if (state.suspects_request || !supervisor_can_resend())
-		supervisor_clone(fuse_session_fd(se));
-	if (supervisor_can_resend() &&
-	    write(fuse_session_fd(se), &resend, sizeof(resend)) < 0)
+		supervisor_clone(fuse_fd);
+	if (supervisor_generation() > 1 && supervisor_can_resend() &&
+	    write(fuse_fd, &resend, sizeof(resend)) < 0)
 		tally_log(TALLY_LOG_ERROR,
 		    "cannot have the kernel resend pending requests",
 		    F_STR("error", strerror(errno)), F_END);

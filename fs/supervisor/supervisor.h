@@ -18,10 +18,9 @@
 #ifndef TALLY_FS_SUPERVISOR_SUPERVISOR_H
 #define TALLY_FS_SUPERVISOR_SUPERVISOR_H
 
+#include <linux/fuse.h>
 #include <stddef.h>
 #include <stdint.h>
-
-struct fuse_session;
 
 enum {
 	/* Objects beyond these limits give ESTALE after a crash. */
@@ -33,6 +32,11 @@ enum {
 	SUPERVISOR_CRASHES_MAX = 5,
 	SUPERVISOR_WINDOW_S = 60,
 	SUPERVISOR_NOTIFY_RESEND = 7, /* from FUSE 7.40 */
+};
+
+struct supervisor_init {
+	struct fuse_in_header head;
+	struct fuse_init_in in;
 };
 
 struct supervisor_inode {
@@ -108,15 +112,14 @@ uint64_t supervisor_id(void);
 bool supervisor_serve(void);
 /* 1 in the first worker, 2 after the first restart, and so on. */
 uint64_t supervisor_generation(void);
-/* In a restarted worker, before reading requests: replay INIT to libfuse and
- * have the kernel resend the unanswered requests. */
-void supervisor_resume(struct fuse_session *se);
+/* In each worker, before reading requests: have the kernel resend those that
+ * are unanswered, and make fuse_fd a clone if necessary. */
+void supervisor_attach(int fuse_fd);
 
-/* Inspect a request that this thread has read, before the next one is read. */
-void supervisor_take_request(int fuse_fd, const void *buf, size_t len);
-/* Return the descriptor, fuse_fd or its clone, on which to reply to the request
- * with this unique number, or from which to read requests if unique is 0. */
-int supervisor_device(int fuse_fd, uint64_t unique);
+/* Where the kernel's INIT request is kept for the service's next process. */
+struct supervisor_init *supervisor_init_request(void);
+/* Record the unique number of the request that this thread has read. */
+void supervisor_take_request(uint64_t unique);
 /* The unique number of this thread's request; a resent request keeps it. */
 uint64_t supervisor_request(void);
 /* Report whether an earlier worker has received this thread's request. */

@@ -3,6 +3,7 @@
  * named by INJECT_FILE, if it exists, holds one rule:
  *
  *   CALL PATH HOW SKIP
+ *   store /dev/fuse eio
  *   clock SECONDS
  *   suspend SECONDS
  *
@@ -13,9 +14,14 @@
  * matches only at the end of the name. The first SKIP matching calls succeed.
  * The rule is reread on every call.
  *
+ * The store rule imitates a kernel that copies the data of FUSE_NOTIFY_STORE
+ * before it sets the size, so that one with an invalid address has no effect.
+ *
  * The clock rule offsets CLOCK_REALTIME. The suspend rule also offsets
  * CLOCK_BOOTTIME, so the time has really passed. Both are reread every
- * INJECT_CLOCK_NS. */
+ * INJECT_CLOCK_NS.
+ *
+ * Whatever the rule, libfuse has no custom I/O, as is usual from 3.18.3. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -173,6 +179,10 @@ ssize_t writev(int fd, const struct iovec *v, int count)
 	off_t at = lseek(fd, 0, SEEK_CUR);
 	size_t n = (size_t)count;
 
+	if (count && !v[count - 1].iov_base && inject_meet("store", fd)) {
+		errno = EFAULT;
+		return -1;
+	}
 	if (inject_write(fd, at, inject_len(v, count), &n))
 		return -1;
 	return INJECT_REAL(writev)(fd, v, (int)n);
@@ -331,4 +341,9 @@ long syscall(long number, ...)
 	for (long i = 0; number == SYS_io_getevents && i < rc; i++)
 		inject_completed((struct io_event *)a[3] + i);
 	return rc;
+}
+
+int fuse_session_custom_io(void)
+{
+	return -ENOTSUP;
 }

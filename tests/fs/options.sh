@@ -94,7 +94,35 @@ if [ "$(id -u)" -eq 0 ]; then
 	expect_errno EROFS touch "$work/m/keys/k"
 	umount "$work/m"
 	wait_for gone "$work/m"
+	"$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -sfnv -o 'x-a="b,c",comment="d,e"'
+	mountpoint -q "$work/m" && fail "mounted despite -sfnv"
+	for option in remount tennant=a X-mount.idmap=b:0:1:1 X-mount.subdir=keys X-mount.mode=700; do
+		expect_status 1 "$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -s -o "$option"
+		expect_err "$option"
+	done
+	refused 1 'quotation mark' "$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -o 'comment=a"b,ro'
+	if [ ! -e /sys/fs/selinux/enforce ]; then
+		expect_status 1 "$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -o 'context="u:r:t:s0:c1,c2"'
+		expect_err 'context="u:r:t:s0:c1,c2" needs SELinux'
+	fi
 fi
+
+# --- the generic options of mount(8)
+start_mount generic -o "$generic_options"
+echo 'echo run' >"$mnt/keys/script"
+chmod +x "$mnt/keys/script"
+expect_errno EACCES env "$mnt/keys/script"
+# Any close would commit the blob, including that in a child process.
+python3 - "$mnt/blobs/sync" <<'END' || fail "a write was buffered despite -o sync"
+import http.client, os, socket, sys
+os.write(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), bytes(65536))
+api = http.client.HTTPConnection("tallyd")
+api.sock = socket.socket(socket.AF_UNIX)
+api.sock.connect(os.environ["TALLY_SOCKET"])
+api.request("GET", "/db/internal/v1/blob/download?key=sync")
+assert api.getresponse().read() == bytes(65536)
+END
+stop_mount
 
 # --- ro, uid, gid and umask
 start_mount ro -o ro

@@ -10,7 +10,7 @@ import signal
 
 import pytest
 
-from tallytest import run, wait_for
+from tallytest import BUILD, run, wait_for
 from tallytest.files import (APPEND, CREATE, assert_same, fails, fork, get, is_running, join,
                              outcome, put)
 from tallytest.mount import CAN_RESEND, Mount
@@ -50,6 +50,20 @@ def test_working_directories_offsets_watches_and_topics_continue(mount):
         assert get("file") == b"2"
         assert_same(head + big.read(), content)
         assert json.loads(watch.readline())["key"] == "dir/sub/file"
+
+
+def test_the_close_barrier_and_recovery_need_no_custom_io_of_libfuse(sandbox, node):
+    wrapper = ["env", f"LD_PRELOAD={BUILD}/tests/fault/inject.so",
+               f"ASAN_OPTIONS={os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0"]
+    mount = Mount(sandbox, node, "mount", wrapper=wrapper).start()
+    key = f"{mount}/keys/key"
+    for _ in range(20):
+        put(key, b"old")
+        os.close(os.open(key, os.O_WRONLY | os.O_TRUNC))
+        assert get(key) == b""
+    put(key, b"new")
+    mount.crash_worker()
+    assert get(key) == b"new"
 
 
 @pytest.mark.skipif(not CAN_RESEND, reason="pending requests fail before Linux 6.9; see poison.sh")

@@ -32,7 +32,8 @@ export TALLY_SOCKET=$work/home/sock
 daemon_pid=$!
 daemon_pids=$daemon_pid
 wait_for daemon_is_ready
-"${user[@]}" "$work/home/tallyfs" -f "$TALLY_SOCKET" "$mnt" >>"$work/home/log" 2>&1 &
+"${user[@]}" "$work/home/tallyfs" -f -o "$generic_options" "$TALLY_SOCKET" "$mnt" \
+	>>"$work/home/log" 2>&1 &
 mount_pids=$!
 mounts=$mnt
 wait_for "${user[@]}" test -e "$mnt/README"

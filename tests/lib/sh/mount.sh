@@ -114,3 +114,11 @@ print(os.strerror(getattr(errno, sys.argv[1])))' "$1")
 	grep -qF -- "$errno_text" "$work/err" ||
 		fail "$* printed '$(cat "$work/err")', not '$errno_text'"
 }
+
+# The options of mount(8) that are independent of the file system, and that any
+# user may give. Of two opposites, the later one applies.
+generic_options=defaults,auto,noauto,nofail,_netdev,user,user=name,nouser,users,nousers,owner
+generic_options+=,noowner,group,nogroup,comment=text,x-app.key=value,X-app,X-mount.mkdir,uhelper=name
+generic_options+=,atime,noatime,diratime,nodiratime,relatime,norelatime,strictatime,nostrictatime
+generic_options+=,lazytime,nolazytime,iversion,noiversion,mand,nomand,silent,loud,ro,rw,suid,nosuid
+generic_options+=,dev,nodev,exec,noexec,async,sync,dirsync,nosymfollow,symfollow
