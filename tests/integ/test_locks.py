@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The lock routes respond as doc/API.md specifies."""
 import pytest
-from tallytest import Client, Node, wait_for
+from tallytest import Client, Node, refused, wait_for
 
 
 @pytest.fixture(scope="module", params=[0, 200000], ids=["prompt", "delayed"])
@@ -71,6 +71,29 @@ def test_a_waiter_is_granted_the_lock(shared_node, api):
     api.post("lock/release", {"session": s["session"]})
     api.expect(410, "GET", f"lock/wait?session={s['session']}&seen=1", has="TALLY_ESESSION")
     wait_for(lambda: shared_node.metric("tally_lock_polls") == 0)
+
+
+@pytest.mark.parametrize("has_key", [False, True], ids=["socket", "key"])
+def test_the_deletion_of_a_tenant_grants_no_waiter(node, has_key):
+    """The deletion passes the lock to the waiter before it ends the waiter's session. The node
+    may notice either the grant or the deletion first, so this is repeated."""
+    def connect():
+        if not has_key:
+            return node.client(tenant="shop")
+        created = node.api.post("admin/api/create", {"key_name": "app"}, X_Tally_Tenant="shop")
+        return Client(node.url(), key=created["key"])
+
+    for _ in range(300):
+        node.api.post("admin/tenant/create", {"tenant": "shop"})
+        with connect() as api:
+            acquire(api, 200, "job", ttl=300)
+            session = acquire(api, 202, "job", ttl=300, wait=True)["session"]
+            api.send("GET", f"lock/wait?session={session}&timeout_ms=30000")
+            wait_for(lambda: node.metric("tally_lock_polls") == 1, "a waiter to be counted")
+            node.api.post("admin/tenant/delete", {"tenant": "shop", "yes": True})
+            response = api.receive()
+            is_key_gone = has_key and response.status == 401  # the last batch removes it
+            refused(response, "EAUTH" if is_key_gone else "ENOTENANT")
 
 
 def test_a_lease_that_is_not_renewed_ends(shared_node, api):

@@ -663,11 +663,16 @@ static void examine(struct host *h, struct lock_state *s, tally_msec now_ms)
 	list_each_safe(i, next, &s->all)
 	{
 		struct lock_waiter *w = list_of(i, struct lock_waiter, node);
+		int err;
 
 		if (now_ms < w->deadline_ms && !has_news(t, w->args))
 			continue;
-		w->request->view.txn = t;
-		waiter_end(w, rate_limit_run(w->request, reply_to_waiter));
+		/* The news may be the deletion of its tenant, which passes each
+		 * lock to a waiter before it ends that one's session too. */
+		err = request_set_view(w->request, t);
+		if (!err)
+			err = rate_limit_run(w->request, reply_to_waiter);
+		waiter_end(w, err);
 	}
 }
 

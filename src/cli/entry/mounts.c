@@ -33,6 +33,7 @@ enum {
 	MOUNTS_POLL_MS = 50,
 	MOUNTS_RETRY_MAX_MS = 1000,
 	MOUNTS_IDENTIFY_MS = 1000, /* for each attempt to learn a cluster */
+	MOUNTS_CONNECT_MS = 50,    /* to retry a source that is not listening */
 	MOUNTS_RESULT_FD = STDERR_FILENO + 1,
 };
 
@@ -98,8 +99,10 @@ static void query_input(
 static void query_source(
     const struct mounts *m, const char *source, struct query_result *out)
 {
-	const struct tally_request request = {
-	    .method = "GET", .target = "/livez", .is_read = true};
+	const struct tally_request request = {.method = "GET",
+	    .target = "/livez",
+	    .is_read = true,
+	    .connect_ms = MOUNTS_CONNECT_MS};
 	struct tally_response response = {0};
 	struct tally_opts opts = {.source = source, .tenant = "default"};
 	struct tally_settings settings;
