@@ -221,10 +221,6 @@ static int decode_field(struct request *r, struct tally_bytes name,
 		r->headers.accepts_raw = starts_with(value, raw);
 	if (is_named(name, "Content-Type"))
 		r->headers.sends_raw = starts_with(value, raw);
-	/* An older mount could report a refusal of this name only from
-	 * close(2), so a shell script would lose its writes unnoticed. */
-	if (is_named(name, "Tally-Job-Fence"))
-		name = tally_bytes_str(headers[H_JOB_FENCE].name);
 	while (id < HEADERS && !is_named(name, headers[id].name))
 		id++;
 	if (id == HEADERS && starts_with(name, "X-Tally-"))

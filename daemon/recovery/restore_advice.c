@@ -13,6 +13,7 @@
 #include "daemon/recovery/scheduler.h"
 #include "fsm/query.h"
 #include "wire/api/name.h"
+#include "wire/api/point.h"
 
 enum {
 	FLUSH_MS = 2000,
@@ -190,7 +191,8 @@ static void put_advice(const struct restore_need *n, const struct manifest *m,
 	else if (n->time_ns)
 		tally_buf_str(out, time);
 	else /* a bare number may also be a label */
-		tally_buf_printf(out, "--revision %" PRIu64, n->revision);
+		tally_buf_printf(
+		    out, POINT_REVISION_PREFIX "%" PRIu64, n->revision);
 	if (has_path)
 		put_scope(n, out);
 	else

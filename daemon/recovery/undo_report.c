@@ -310,50 +310,62 @@ void undo_explain_irreversible(
 
 /* --- results */
 
-/* Return what precedes a path of both namespaces in a `tally restore` command.
- * As an operand, a few would be taken for an option or refused as ambiguous. */
-static const char *path_separator(struct tally_bytes path)
+static void put_tenant(const struct cmd *cmd, struct tally_buf *text)
 {
-	return *path.p == '-' || tally_space_find(tally_bytes_cut(&path, '/'))
-		   ? " --prefix "
-		   : " ";
+	tally_buf_printf(text, " -t %.*s", (int)cmd->tenant.len,
+	    (const char *)cmd->tenant.p);
+}
+
+/* root is that of a namespace, or NULL to restore both as a whole. */
+static void put_restore(const struct cmd *cmd, const char *saved,
+    const char *root, struct tally_buf *text)
+{
+	tally_buf_printf(
+	    text, "tally restore %s --saved \"$(tally backup create)\"", saved);
+	if (cmd->tenant.len)
+		put_tenant(cmd, text);
+	if (root) {
+		tally_buf_printf(text, " %s", root);
+		tally_shell_word(text, cmd->key);
+	}
+	tally_buf_str(text, " --yes");
+}
+
+static void put_revert(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, struct tally_buf *text)
+{
+	const uint64_t first = s->n[UNDO_F_FIRST_BATCH];
+
+	tally_buf_str(text, "tally revert ");
+	if (first && first < revision)
+		tally_buf_printf(text, "%" PRIu64 "-", first);
+	tally_buf_printf(text, "%" PRIu64, revision);
+	if (!cmd->tenant.len && s->n[UNDO_F_OTHER_TENANTS])
+		tally_buf_str(text, " --all-tenants");
+	if (cmd->tenant.len && !tally_tenant_is_default(cmd->tenant))
+		put_tenant(cmd, text);
+	tally_buf_str(text, " --yes");
 }
 
 void undo_format(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct tally_buf *text)
 {
-	const bool is_partial = cmd->undo.omits_keys || cmd->undo.omits_blobs;
-	const uint64_t first = s->n[UNDO_F_FIRST_BATCH];
-
 	if (s->n[UNDO_F_IS_RECORDED]) {
-		tally_buf_str(text, "tally revert ");
-		if (first && first < revision)
-			tally_buf_printf(text, "%" PRIu64 "-", first);
-		tally_buf_printf(text, "%" PRIu64 "%s", revision,
-		    !cmd->tenant.len && s->n[UNDO_F_OTHER_TENANTS]
-			? " --all-tenants"
-			: "");
-	} else if (saved) {
-		tally_buf_printf(text,
-		    "tally restore %s --saved \"$(tally backup create)\"",
-		    saved);
+		put_revert(cmd, s, revision, text);
+	} else if (!saved) {
+		return;
+	} else if (cmd->undo.omits_keys) {
+		put_restore(cmd, saved, "/blobs/", text);
+	} else if (cmd->undo.omits_blobs) {
+		put_restore(cmd, saved, "/keys/", text);
+	} else if (!cmd->key.len) {
+		put_restore(cmd, saved, NULL, text);
+	} else {
+		/* Over HTTP, a path may be in both namespaces. */
+		put_restore(cmd, saved, "/keys/", text);
+		tally_buf_str(text, "; ");
+		put_restore(cmd, saved, "/blobs/", text);
 	}
-	if (text->len && cmd->tenant.len &&
-	    !(s->n[UNDO_F_IS_RECORDED] && tally_tenant_is_default(cmd->tenant)))
-		tally_buf_printf(text, " -t %.*s", (int)cmd->tenant.len,
-		    (const char *)cmd->tenant.p);
-	if (text->len && !s->n[UNDO_F_IS_RECORDED] &&
-	    (cmd->key.len || is_partial)) {
-		if (cmd->undo.omits_keys)
-			tally_buf_str(text, " /blobs/");
-		else if (cmd->undo.omits_blobs)
-			tally_buf_str(text, " /keys/");
-		else
-			tally_buf_str(text, path_separator(cmd->key));
-		tally_shell_word(text, cmd->key);
-	}
-	if (text->len)
-		tally_buf_str(text, " --yes");
 }
 
 static void put_undo(const struct cmd *cmd, const struct undo_summary *s,

@@ -65,7 +65,6 @@ void tally_env_reserve_streams(void)
 {
 	/* open returns the lowest free number. */
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
-		/* cppcheck-suppress leakReturnValNotUsed ; it stays open */
 		if (fcntl(fd, F_GETFD) < 0 && open("/", O_PATH | O_CLOEXEC) < 0)
 			return;
 	}

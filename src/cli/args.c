@@ -9,8 +9,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "wire/api/point.h"
-
 #include "base/mem.h"
 
 struct args {
@@ -43,11 +41,11 @@ void cli_call_init(struct call *call, const struct cli_cmd *cmd)
 
 /* --- options */
 
-/* Return true if word is "--NAME" or "--NAME=VALUE". name may be NULL. */
+/* Return true if word is "--NAME" or "--NAME=VALUE". */
 static bool args_names_option(const char *word, const char *name)
 {
-	return name && tally_bytes_eq(tally_bytes_str(name),
-			   tally_bytes(word + 2, strcspn(word + 2, "=")));
+	return tally_bytes_eq(tally_bytes_str(name),
+	    tally_bytes(word + 2, strcspn(word + 2, "=")));
 }
 
 enum cli_opt_id cli_find_option(const struct cli *c, const char *word)
@@ -60,8 +58,7 @@ enum cli_opt_id cli_find_option(const struct cli *c, const char *word)
 
 		if (!(known & CLI_BIT(id)) || word[0] != '-' || !word[1])
 			continue;
-		if (word[1] == '-' ? args_names_option(word, opt->name) ||
-					 args_names_option(word, opt->old_name)
+		if (word[1] == '-' ? args_names_option(word, opt->name)
 				   : word[1] == opt->letter && !word[2])
 			break;
 	}
@@ -96,26 +93,6 @@ static int args_store(struct args *a, enum cli_opt_id id, const char *value)
 		    is_duration ? "a duration such as 90, 15m, 12h or 30d"
 				: "a decimal integer");
 	return 0;
-}
-
-/* Store an option that has a former name. --time and --revision each accept
- * only their own kind of point. */
-static int args_store_former(
-    struct args *a, enum cli_opt_id id, const char *word, const char *value)
-{
-	const bool is_time = args_names_option(word, "time");
-	const int err = args_store(a, id, value);
-	struct point_spec p;
-
-	a->c->former |= CLI_BIT(id);
-	if (err || id != CLI_AT || args_names_option(word, "at"))
-		return err;
-	if (point_parse(a->c->given[id], &p) && p.kind != POINT_BACKUP &&
-	    is_time == (p.kind != POINT_REVISION))
-		return 0;
-	return tally_fail(a->msg, TALLY_EINVAL, "'%s' is not a %s",
-	    a->c->given[id],
-	    is_time ? "time such as 2026-01-31T14:30 or 10m-ago" : "revision");
 }
 
 /* Fail for an option that does not exist. It is one of those in word. */
@@ -153,11 +130,7 @@ static int args_long_option(struct args *a, const char *word)
 
 	if (id < CLI_OPTS)
 		return args_store(a, id, equals ? equals + 1 : NULL);
-	if (a->c->cmd && (id = cli_former_option(a->c->cmd, word)) < CLI_OPTS)
-		return args_store_former(
-		    a, id, word, equals ? equals + 1 : NULL);
-	if (args_names_option(word, cli_opts[CLI_KEY_FILE].name) ||
-	    args_names_option(word, cli_opts[CLI_KEY_FILE].old_name))
+	if (args_names_option(word, cli_opts[CLI_KEY_FILE].name))
 		return tally_fail(a->msg, TALLY_EINVAL,
 		    "%.*s is for an encryption key, and must follow a command that reads backups; "
 		    "for an API key, use --api-key-file",
@@ -579,9 +552,9 @@ static bool args_is_name(const struct cli *c, unsigned i)
 
 	if (c->cmd->run == cli_copy)
 		return c->n_args == 2 && args_copies_entry(c, i);
-	/* Without these options, the first operand is the source. */
+	/* Without this option, the first operand is the source. */
 	if (c->cmd->run == cli_restore)
-		return i || c->given[CLI_AT] || c->given[CLI_FROM_FILE];
+		return i || c->given[CLI_FROM_FILE];
 	if (c->cmd->run == cli_revert)
 		return true;
 	if (op && op->space == TALLY_SPACE_EVENTS)
@@ -599,13 +572,6 @@ static int args_resolve_paths(struct cli *c, struct tally_errmsg *msg)
 {
 	const char *kinds = c->cmd->complete ? c->cmd->complete : "";
 
-	/* The former option of restore takes a path as its operand does. */
-	if (c->former & CLI_BIT(CLI_PREFIX) &&
-	    cli_is_local(c->given[CLI_PREFIX]) &&
-	    c->n_args < c->cmd->max_args) {
-		c->args[c->n_args++] = c->given[CLI_PREFIX];
-		c->given[CLI_PREFIX] = NULL;
-	}
 	for (unsigned i = 0; i < c->n_args; i++) {
 		if (!args_is_name(c, i))
 			continue;
@@ -731,7 +697,7 @@ int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 	if (!c->cmd)
 		return tally_fail(msg, TALLY_EINVAL, "the command is missing");
 	c->subject = c->args[0];
-	err = cli_check_options(c, cli_options(c->cmd) | c->former, msg);
+	err = cli_check_options(c, cli_options(c->cmd), msg);
 	if (err)
 		return err;
 	if (c->n_repeated > 1 && (c->given[CLI_ID] || c->given[CLI_EXPECT]))

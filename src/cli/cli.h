@@ -119,7 +119,6 @@ struct cli_opt {
 	const char *name;
 	const char *placeholder; /* for its value; NULL for a flag */
 	const char *help;
-	const char *old_name; /* accepted, but not advertised; may be NULL */
 };
 
 struct cli;
@@ -170,7 +169,6 @@ struct cli {
 	bool lists_all;    /* the command is "help all" */
 	const char *given[CLI_OPTS]; /* NULL if absent; "" for a flag */
 	uint64_t number[CLI_OPTS];   /* values of numbers and durations */
-	uint64_t former; /* CLI_BITs of the options given by a former name */
 	const char *args[CLI_ARGS_MAX];
 	unsigned n_args;
 	/* For a command that runs once for each operand: their indexes in argv,
@@ -234,9 +232,6 @@ uint64_t cli_options(const struct cli_cmd *cmd);
  * else NULL is. */
 const struct cli_cmd *cli_find_command(
     const char *group, const char *word, const char **out_word);
-/* Return the option of cmd that replaces a former "--NAME" or "--NAME=VALUE",
- * or CLI_OPTS. */
-enum cli_opt_id cli_former_option(const struct cli_cmd *cmd, const char *word);
 /* Return what to write instead of an option of another program, or NULL. cmd
  * may be NULL. */
 const char *cli_foreign_option(const struct cli_cmd *cmd, const char *word);

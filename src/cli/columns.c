@@ -154,6 +154,6 @@ void cli_print_rows(const cJSON *json)
 	tally_buf_fini(&names);
 	if (cli_flag(json, "more"))
 		(void)fprintf(stderr,
-		    "tally: more follow; continue with --after %s\n",
+		    "tally: more follow; continue with --from %s\n",
 		    cli_field(rows->child->prev, "id"));
 }

@@ -50,18 +50,6 @@ static const struct {
     {"xattr", "list", "xattr get", NULL},
 };
 
-/* Former options of a command, and the option that now receives their value.
- * `restore` treats these as its operands. */
-static const struct {
-	const char *command, *options;
-	enum cli_opt_id id;
-} former_options[] = {
-    {"debug", "--after", CLI_FROM},
-    {"get", "--time|--revision", CLI_AT},
-    {"restore", "--at|--time|--revision", CLI_AT},
-    {"restore", "--prefix", CLI_PREFIX},
-};
-
 /* What other programs call a command: the group or NULL, the words, and our
  * command. These are only suggested, because their operands differ. */
 static const char *const foreign[][3] = {
@@ -131,13 +119,17 @@ static const char *const foreign_options[][3] = {
     {"restore", "--list", "use 'tally backup list'"},
     {"lock", "-w", "use --wait DURATION"},
     {"lock", "-c|--command", "use 'tally lock NAME sh -c COMMAND'"},
-    {"restore", "--to|--rev", "use 'tally restore POINT [PATH]'"},
+    {"restore", "--to|--at|--time|--rev|--revision|--prefix",
+	"use 'tally restore POINT [PATH]'"},
     {"logs", "-n|--tail", "use --lines N"},
     {"get|list|stat|dump|export", "--rev|--revision|--time", "use --at POINT"},
     {NULL, "-o|-w|--output|--format|--write-out", "for JSON, use --json"},
     {NULL, "--endpoint|--endpoints|--host|--server|--address|-H",
 	"use --url URL"},
-    {NULL, "--token|--user|--password|--api-key", "use --api-key-file FILE"},
+    {NULL, "--token|--user|--password|--key|--api-key",
+	"use --api-key-file FILE"},
+    {NULL, "--key-file",
+	"use --encryption-key-file FILE, or for an API key, use --api-key-file FILE"},
     {NULL, "--space|--only|--blob",
 	"name the entry as /keys/NAME, /blobs/NAME or /cache/NAME"},
     {NULL, "--namespace|--db", "use --tenant NAME"},
@@ -191,16 +183,6 @@ const struct cli_cmd *cli_find_command(
 static bool is_among(const char *options, const char *word)
 {
 	return op_choice(options, tally_bytes(word, strcspn(word, "="))) >= 0;
-}
-
-enum cli_opt_id cli_former_option(const struct cli_cmd *cmd, const char *word)
-{
-	for (size_t i = 0; i < sizeof(former_options) / sizeof(*former_options);
-	     i++)
-		if (strcmp(cmd->name, former_options[i].command) == 0 &&
-		    is_among(former_options[i].options, word))
-			return former_options[i].id;
-	return CLI_OPTS;
 }
 
 const char *cli_foreign_option(const struct cli_cmd *cmd, const char *word)

@@ -166,7 +166,6 @@ static void restore_numbers(cJSON *json, struct tally_bytes *text)
 	if (!cJSON_IsNumber(json))
 		return;
 	number = take_number(text);
-	/* cppcheck-suppress incorrectLogicOperator ; it misreads 0x1p53 */
 	if (json->valuedouble >= 0x1p53 || json->valuedouble <= -0x1p53)
 		json->valuestring = tally_memdup(number.p, number.len);
 }

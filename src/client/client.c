@@ -246,8 +246,6 @@ static int client_put_head(struct client_run *r)
 	client_put_identity(r);
 	if (!call->is_read)
 		client_put_umask(r, b);
-	/* Daemons before 0.14.0 refuse this header, and so each request of a
-	 * mount. A shell would not notice if they refused only some writes. */
 	if (r->t->is_mount)
 		tally_buf_printf(
 		    b, "X-Tally-Key-Holder: %u\r\n", (unsigned)geteuid());
@@ -870,17 +868,6 @@ static void client_count_abandoned(const struct client_run *r, int err)
 		r->t->abandoned++;
 }
 
-/* Only a daemon of another release can misunderstand a correct program. */
-static void client_explain_malformed(
-    const struct tally_request *call, struct tally_response *a, int err)
-{
-	const struct tally_errmsg why = a->error;
-
-	tally_report_malformed(call->method, call->target, why.text);
-	(void)tally_fail(&a->error, err,
-	    "%s; upgrade the daemon if it is older than this client", why.text);
-}
-
 /* A process may not know that it has inherited a fence. */
 static void client_explain_fence(const char *fence, struct tally_response *a)
 {
@@ -942,7 +929,8 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	if (call->has_user_syntax)
 		a->is_malformed = false;
 	if (a->is_malformed)
-		client_explain_malformed(call, a, err);
+		tally_report_malformed(
+		    call->method, call->target, a->error.text);
 	if (err == TALLY_ESESSION && call->fence)
 		client_explain_fence(call->fence, a);
 	tally_buf_fini(&r.head);

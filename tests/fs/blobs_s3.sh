@@ -82,9 +82,9 @@ for past in "history/$revision" "backups/$backup/tree"; do
 done
 
 echo "an online restore uploads the chunks again"
-expect_status 0 tally restore --from "$backup" --prefix big --yes
+expect_status 0 tally restore "$backup" /blobs/big --yes
 is_stored big "$work/big"
-expect_status 0 tally restore --revision "$revision" --yes
+expect_status 0 tally restore "$revision" --yes
 is_stored old "$work/old"
 wait_for has_objects 3
 rm "$b/big"
@@ -106,7 +106,7 @@ check_outage() {
 	echo works >"$mnt/keys/key"
 	expect_value "$mnt/keys/key" works
 	expect_value "$admin/history/$revision/blobs/old" old
-	! tally --timeout 60 restore --from "$backup" --prefix big --yes 2>"$work/err" ||
+	! tally --timeout 60 restore "$backup" /blobs/big --yes 2>"$work/err" ||
 		fail "a restore succeeded"
 	expect_err 'object storage .* is unavailable'
 	[ ! -e "$b/big" ] || fail "a failed restore has created a blob"

@@ -119,7 +119,7 @@ tally restore --yes "$id" >/dev/null
 wait_for is_one_file "$a/f" "$a/d/g"
 wait_for is_one_file "$one/blobs/f" "$one/blobs/d/g"
 tally set f new
-tally restore --yes --prefix d "$id" >/dev/null
+tally restore --yes "$id" d >/dev/null
 wait_for has_content "$a/d/g" old
 expect_value "$a/f" new
 has_links "$a/f" 1 || fail "the names were not separated"

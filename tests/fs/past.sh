@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Past states: history/ and backups/ID/tree in the mount, and the commands
-# get --revision, history and backup diff.
+# get --at, history and backup diff.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require jq curl getfattr setfattr
@@ -109,12 +109,12 @@ test_every_name_of_a_state_shows_the_same_read_only_tree() {
 }
 
 test_get_and_history_read_the_past() {
-	[ "$(tally get --revision "$first" app/host)" = one ] || fail "get --revision"
-	[ "$(tally get --time "$time" app/host)" = one ] || fail "get --time"
-	expect_status 1 tally get --revision "$first" added
-	expect_status 1 tally get --revision 99999999 added
+	[ "$(tally get --at "$first" app/host)" = one ] || fail "get --at"
+	[ "$(tally get --at "$time" app/host)" = one ] || fail "get --at"
+	expect_status 1 tally get --at "$first" added
+	expect_status 1 tally get --at 99999999 added
 	expect_err 'history covers '
-	expect_status 2 tally get --revision 1 --time "$time" added
+	expect_status 2 tally get --at 1 --at "$time" added
 	expect_status 0 tally history --all app/host
 	[ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put attr put delete' ] || fail "$(cat "$work/out")"
 	grep -q "^$second 2.*Z put $(id -un)@host app/host\$" "$work/out" ||
@@ -168,21 +168,21 @@ test_tenants_and_prefixes_limit_the_past() {
 	expect_value "$mnt/history/$first/keys/app/host" one
 	expect_status 1 cat "$mnt/history/$first/keys/secret"
 	stop_mount
-	expect_status 1 tally -k "$work/key" get --revision "$first" secret
+	expect_status 1 tally -k "$work/key" get --at "$first" secret
 	expect_status 1 tally -k "$work/key" history secret
 	tally -k "$work/key" set app/host three
 	tally history --all app/host | tail -n 1 | grep -q " put $(id -un)@reader " ||
 		fail "the author is missing"
 	tally -t other key create neighbor >"$work/key"
-	expect_status 0 tally -k "$work/key" get --revision "$first" theirs
-	expect_status 1 tally -k "$work/key" get --revision "$first" app/host
+	expect_status 0 tally -k "$work/key" get --at "$first" theirs
+	expect_status 1 tally -k "$work/key" get --at "$first" app/host
 }
 
 test_archive_shows_the_same_states_to_administrators_without_the_history() {
 	(umask 077 && tally -t other key create neighbor >"$work/key")
 	wait_for is_archived
 	tally history limits --age 0 --yes >/dev/null
-	expect_status 1 tally -k "$work/key" get --revision "$first" theirs
+	expect_status 1 tally -k "$work/key" get --at "$first" theirs
 	on_socket start_mount rebuilt
 	h=$mnt/history
 	for past in "$h/$first" "$h/$time" "$h/$old"; do

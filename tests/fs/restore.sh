@@ -73,7 +73,7 @@ is_restored "$mnt" || fail "the restoring mount is stale"
 wait_for is_restored "$other"
 # The history retains what was overwritten.
 written=$(tally history --all late | awk '$3 == "put" { print $1 }')
-[ "$(tally get --revision "$written" late)" = 1 ] || fail "an overwritten write is lost"
+[ "$(tally get --at "$written" late)" = 1 ] || fail "an overwritten write is lost"
 echo 5 >&3
 exec 3>&-
 expect_value "$mnt/keys/counter" $'0\n5'

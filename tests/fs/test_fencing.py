@@ -300,10 +300,11 @@ def test_slow_requests_do_not_prevent_renewals(sandbox, node):
             os.fsync(fd)
         hold.touch()
         with concurrent.futures.ThreadPoolExecutor(len(fds)) as pool:
-            for fd in fds:
-                pool.submit(os.write, fd, b"delayed")
+            writes = [pool.submit(os.write, fd, b"delayed") for fd in fds]
             node.tally("lock", "--wait", "7", "lock", "--", "true", status=1)
             hold.unlink()
+        assert [write.result() for write in writes] == [len(b"delayed")] * len(fds)
+    assert {mount.stored("keys", str(n)) for n in range(len(fds))} == {b"delayed"}
 
 
 def test_outage_longer_than_the_lease_loses_no_lock(sandbox, node):

@@ -175,7 +175,7 @@ def test_an_undo_leaves_a_node_without_space(sandbox, cluster, source, left):
             undo = ["restore", label, name, "--yes"]
         if source == "file":
             other.tally("backup", "download", label, sandbox.dir / "file.tar")
-            undo = ["restore", "--from", sandbox.dir / "file.tar", "--prefix", label, "--yes"]
+            undo = ["restore", "--from", sandbox.dir / "file.tar", name, "--yes"]
         refusal = run("tally", "-s", full.socket, *undo, status=1).err
         assert ("disk for blobs is full" if left > MIB or source == "history" else "space") in refusal
         run("tally", "-s", addresses(cluster, full), *undo)

@@ -111,11 +111,11 @@ wait_for is_archived
 shows '"value":"new"' tally archive cat
 
 equivalent 'restore --target-time TIME --output-dir DIR' \
-	'`tally restore --from ARCHIVE --time TIME --data-dir DIR`'
+	'`tally restore --from ARCHIVE TIME --data-dir DIR`'
 before=$(date -u +%FT%T.%NZ)
 tally set a 2
 wait_for is_archived
-begin_restored --from "$work/archive" --time "$before"
+begin_restored --from "$work/archive" "$before"
 prints 1 tally get a
 end_separate
 

@@ -42,22 +42,21 @@ archive_two_values() {
 
 test_restore_by_time_by_revision_and_to_the_end() {
 	archive_two_values
-	restored_has app/host first --from dest/archive --time "$between"
-	restored_has app/host first --from dest/archive --revision "$first"
+	restored_has app/host first --from dest/archive "$between"
+	restored_has app/host first --from dest/archive "$first"
 	restored_has app/host second --from dest/archive
 	idle=$(now)
-	wait_for tally restore --from dest/archive --time "$idle" --data-dir idle
+	wait_for tally restore --from dest/archive "$idle" --data-dir idle
 }
 
 test_points_outside_the_archive_are_refused() {
 	archive_two_values
 	refuses_restore "outside the archive; available: 2.*\(revisions 0 to $(revision)\)" \
-		--from dest/archive --time 2001-01-01T00:00:00Z
-	refuses_restore 'outside the archive' --from dest/archive --time 2200-01-01T00:00:00+01:00
-	refuses_restore 'outside the archive' --from dest/archive --revision 1000
-	refuses_restore 'no archive' --from node --revision 1
-	expect_status 2 tally restore --from dest/archive --time someday -D refused
-	expect_status 2 tally restore --from dest/archive --time "$between" --revision 1 -D refused
+		--from dest/archive 2001-01-01T00:00:00Z
+	refuses_restore 'outside the archive' --from dest/archive 2200-01-01T00:00:00+01:00
+	refuses_restore 'outside the archive' --from dest/archive 1000
+	refuses_restore 'no archive' --from node 1
+	refuses_restore 'backup "revision:someday" not found' --from dest/archive revision:someday
 }
 
 test_a_blob_with_two_names_is_archived() {
@@ -138,8 +137,8 @@ test_a_longer_outage_is_recorded_as_a_gap() {
 		jq -e "[.ranges[].after_gap] == [false, true] and .ranges[0].last_revision == $last"
 	tally --json archive verify --from dest/archive | jq -e '.gaps == 1'
 	tally archive cat --from dest/archive | grep "\"gap_first\":$((last + 1))"
-	refuses_restore 'outside the archive' --from dest/archive --revision $((last + 1))
-	restored_has app/host second --from dest/archive --revision "$last"
+	refuses_restore 'outside the archive' --from dest/archive $((last + 1))
+	restored_has app/host second --from dest/archive "$last"
 	restored_has app/host after --from dest/archive
 }
 
@@ -147,7 +146,7 @@ test_a_restored_cluster_continues_in_a_new_timeline() {
 	archive_two_values
 	stop_daemon
 	mkdir next
-	tally restore --from dest/archive --revision "$first" --data-dir next/data
+	tally restore --from dest/archive "$first" --data-dir next/data
 	start_configured next 'archive: {dir: dest/archive}'
 	wait_for is_archived
 	tally set app/host next
@@ -155,7 +154,7 @@ test_a_restored_cluster_continues_in_a_new_timeline() {
 	stop_daemon
 	refuses_restore '2 clusters' --from dest/archive
 	restored_has app/host next --from dest/archive --cluster "$next"
-	restored_has app/host first --from dest/archive --cluster "$original" --time "$between"
+	restored_has app/host first --from dest/archive --cluster "$original" "$between"
 }
 
 test_a_corrupt_segment_is_refused() {
@@ -163,7 +162,7 @@ test_a_corrupt_segment_is_refused() {
 	stop_daemon
 	segment=$(find "dest/archive/cluster-$original/journal" -type f | sort | head -n 1)
 	printf corrupt | dd of="$segment" bs=1 seek=90 conv=notrunc 2>/dev/null
-	refuses_restore "${segment#dest/archive/}" --from dest/archive --cluster "$original" --revision "$first"
+	refuses_restore "${segment#dest/archive/}" --from dest/archive --cluster "$original" "$first"
 	expect_status 1 tally archive verify --from dest/archive
 }
 
@@ -180,14 +179,14 @@ test_crashes_under_load_leave_no_gap() {
 	tally --json status >live
 	stop_daemon
 	tally --json archive verify --from busy/archive | jq -e '.gaps == 0'
-	tally --json restore --from busy/archive --revision "$(jq .visible_revision live)" -D replayed >result
+	tally --json restore --from busy/archive "$(jq .visible_revision live)" -D replayed >result
 	[ "$(jq .state_hash result)" = "$(jq .state_hash live)" ] || fail "the replayed state differs"
 }
 
 starts_later() {
 	head -c 60000 /dev/urandom | tally set churn -
 	wait_closely is_archived
-	tally --json archive list --key-file right | jq -es '.[0].ranges[0].first_revision > 0'
+	tally --json archive list --encryption-key-file right | jq -es '.[0].ranges[0].first_revision > 0'
 }
 
 test_encryption_and_retention_by_size() {
@@ -199,11 +198,11 @@ test_encryption_and_retention_by_size() {
 	tally set secret plaintext-value
 	stop_daemon
 	! grep -r plaintext-value small || fail "the archive is not encrypted"
-	tally archive verify --from small --key-file right
+	tally archive verify --from small --encryption-key-file right
 	refuses_restore 'encrypted' --from small
-	refuses_restore 'key' --from small --key-file wrong
-	refuses_restore 'outside the archive' --from small --key-file right --revision 0
-	restored_has secret plaintext-value --from small --key-file right
+	refuses_restore 'key' --from small --encryption-key-file wrong
+	refuses_restore 'outside the archive' --from small --encryption-key-file right 0
+	restored_has secret plaintext-value --from small --encryption-key-file right
 }
 
 test_the_archive_of_a_joining_node_starts_with_its_snapshot() {

@@ -92,8 +92,8 @@ before=$(on_follower --json set marker '' | jq .revision)
 on_follower set k new
 on_follower blob put b key
 [ "$(on_follower history --all k | wc -l)" -eq 2 ] || fail "history: $(on_follower history k)"
-[ "$(on_follower get --revision "$before" k)" = old ] || fail "wrong past value"
-on_follower restore --revision "$before" --yes
+[ "$(on_follower get --at "$before" k)" = old ] || fail "wrong past value"
+on_follower restore "$before" --yes
 [ "$(on_follower get k)" = old ] || fail "the online restore did not undo the write"
 on_follower blob get b | cmp - secret
 
@@ -104,25 +104,25 @@ for n in 1 2 3; do
 	crash $n
 	rm -r "n$n/data"
 done
-tally --json archive verify --from s3://tally/prod --key-file key | tee verify.json
+tally --json archive verify --from s3://tally/prod --encryption-key-file key | tee verify.json
 jq -e '.chunks > 8' verify.json
 # Keys may have expired since $last, and a base can be ahead of the journal.
-tally --json archive list --from s3://tally/prod --key-file key | tee list.json
+tally --json archive list --from s3://tally/prod --encryption-key-file key | tee list.json
 jq -e ".ranges[0].last_revision >= $last" list.json
-tally archive cat --from s3://tally/prod --key-file key >changes
+tally archive cat --from s3://tally/prod --encryption-key-file key >changes
 grep -q '"command":"expire"' changes || fail "no key expired"
 
 # restore_and_compare [OPTION...]: the revision of the result is in out.
 restore_and_compare() {
 	rm -rf copy
 	mkdir copy
-	tally --json restore --from s3://tally/prod --key-file key -D copy/data "$@" >out
+	tally --json restore --from s3://tally/prod --encryption-key-file key -D copy/data "$@" >out
 	start_daemon "$work/copy" -c /dev/null
 	workload compare "$(jq .revision out)"
 }
 
 for revision in $(workload choose $points); do
-	restore_and_compare --revision "$revision"
+	restore_and_compare "$revision"
 	[ "$(jq .revision out)" = "$revision" ] || fail "restored $(cat out), not $revision"
 	kill_daemon
 done

@@ -21,7 +21,7 @@ has_no_alarm() {
 restores_the_present() {
 	wait_for is_archived
 	rm -rf copy
-	tally --json restore --from "$1" --revision "$(tally --json status | jq .revision)" -D copy >result
+	tally --json restore --from "$1" "$(tally --json status | jq .revision)" -D copy >result
 	[ "$(jq .state_hash result)" = "$(tally --json status | jq .state_hash)" ] ||
 		fail "the restored state differs"
 }

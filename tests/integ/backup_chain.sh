@@ -94,13 +94,16 @@ test_filters() {
 	expect_equal "$(contents -t shop)$(contents)" cart=apples
 	expect_equal "$(tally key list | grep -c 'till\|other')" 1
 	stop_restored
-	start_restored --from "$last" --prefix app/
+	start_restored --from "$last" app/
 	expect_equal "$(tally ls -r / | xargs)" 'app/a app/b'
+	expect_status 1 tally blob get app/large
+	stop_restored
+	start_restored --from "$last" /blobs/app/
 	tally blob get app/large | cmp - "$work/large"
 	expect_status 1 tally blob get small
 	stop_restored
 	refuses_restore 'no tenant "nobody"' --from "$dir" -t nobody
-	refuses_restore 'at or below "none/"' --from "$dir" --prefix none/
+	refuses_restore 'at or below "none/"' --from "$dir" none/
 }
 
 test_tenant_backups() {
@@ -238,7 +241,7 @@ check_encryption() {
 }
 
 test_encryption_with_a_key() {
-	check_encryption key_file --key-file
+	check_encryption key_file --encryption-key-file
 }
 
 test_encryption_with_a_passphrase() {

@@ -65,7 +65,7 @@ take_a_chain() {
 	expect_status 0 tally backup drill
 	data_of "$full" | tar xO "$full/manifest" >"$work/copy"
 	s3_curl "tally/site/one/$full/manifest" | cmp - "$work/copy"
-	start_restored --from "$url/$full" --key-file "$work/key"
+	start_restored --from "$url/$full" --encryption-key-file "$work/key"
 	expect_equal "$(tally get k)" one
 	stop_restored
 }
@@ -99,7 +99,7 @@ rebuild() {
 	rm -rf "$work/a"
 	refuses_restore encrypted --from "$url"
 	refuses_restore 'no backups' --from s3://tally/other
-	start_restored --from "$url" --key-file "$work/key"
+	start_restored --from "$url" --encryption-key-file "$work/key"
 	expect_equal "$(tally get k)" four
 	tally blob get large | cmp - "$work/large"
 	stop_restored

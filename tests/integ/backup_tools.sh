@@ -17,7 +17,7 @@ start_in_location() {
 }
 
 offline() {
-	tally "$@" --from "$repo" --key-file key
+	tally "$@" --from "$repo" --encryption-key-file key
 }
 
 # status_has STATUS FILTER [OPTION...]
@@ -37,7 +37,7 @@ tally backup new -t shop
 status_has 1 '.locations[0].clusters[0].newest_backups[0].tenant == "shop"'
 id=$(tally backup new)
 status_has 0 ".newest[0].source == \"$id\""
-expect_status 2 tally backup list --key-file key
+expect_status 2 tally backup list --encryption-key-file key
 expect_status 2 tally backup verify
 stop_daemon
 refused 3 'use --from' tally backup status
@@ -66,13 +66,13 @@ TALLY_BACKUP_DIR=$repo TALLY_BACKUP_KEY_FILE=key tally --json backup status | jq
 offline backup list | grep "^$id  *complete .* nightly$"
 offline --json backup show nightly | jq -e ".id == \"$id\""
 expect_equal "$(offline backup verify)" ok
-expect_equal "$(tally backup verify --from copy.tar --key-file key)" ok
+expect_equal "$(tally backup verify --from copy.tar --encryption-key-file key)" ok
 refused 1 'key' tally backup verify --from copy.tar
 head -c 3000 copy.tar >short.tar
-expect_status 1 tally backup verify --from short.tar --key-file key
+expect_status 1 tally backup verify --from short.tar --encryption-key-file key
 tally backup list --from "$repo" | grep "^$id  *unreadable"
 status_has 1 '.locations[0].problems | all(.kind == "unreadable")' --from "$repo"
-status_has 1 '.locations[1].problems[0].kind == "unreachable"' "$repo" absent --key-file key
+status_has 1 '.locations[1].problems[0].kind == "unreachable"' "$repo" absent --encryption-key-file key
 expect_status 1 tally backup list --from absent
 expect_status 2 offline backup list -s sock
 
@@ -83,7 +83,7 @@ while read -r directory; do
 done <directories
 offline archive verify
 offline archive cat | grep '"value":"archived"'
-status_has 0 '.locations[0].problems == []' --from "$repo" --key-file key
+status_has 0 '.locations[0].problems == []' --from "$repo" --encryption-key-file key
 find "$repo" -type f \( -name 22 -o -name notes -o -name '*.txt' \) -delete
 
 echo "two clusters"
@@ -105,8 +105,8 @@ refused 1 "$first" offline backup verify
 
 echo "a missing object is reported, and counts only for its cluster"
 rm "$repo/$(tar tf copy.tar | grep /chunks/ | tail -n 1)"
-status_has 1 ".damaged and any(.locations[0].problems[]; .backup == \"$id\")" --from "$repo" --key-file key
-status_has 0 '.damaged | not' --from "$repo" --key-file key --cluster "$second"
+status_has 1 ".damaged and any(.locations[0].problems[]; .backup == \"$id\")" --from "$repo" --encryption-key-file key
+status_has 0 '.damaged | not' --from "$repo" --encryption-key-file key --cluster "$second"
 status_has 0 '.locations[0].problems | length > 0'
 expect_status 1 offline backup verify "$id"
 

@@ -112,7 +112,7 @@ test_a_cold_segment_retains_its_chunks() {
 	tally scrub || : # for its pass, which would collect the chunk
 	tally scrub || :
 	touch proxy/thawed
-	has_blob --revision "$stored"
+	has_blob "$stored"
 }
 
 test_a_cold_chunk_of_a_blob_is_lost_until_it_is_thawed() {

@@ -75,7 +75,7 @@ a_replaced_node_has_the_past() {
 }
 
 a_revert_stores_a_patched_chunk_again() {
-	on 3 restore --revision "$(cat v2.revision)" --prefix log --yes >/dev/null
+	on 3 restore "$(cat v2.revision)" /blobs/log --yes >/dev/null
 	everywhere -e v2
 	on 1 blob get log | cmp - v2
 	reads 2 log v0

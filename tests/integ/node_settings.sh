@@ -31,7 +31,7 @@ tally set k value
 tally backup download "$(tally backup create first)" first.tar
 wait_for is_archived
 unset AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_ENDPOINT_URL AWS_REGION
-export CONFIGURATION_DIRECTORY="$work/etc" HOME="$work" AWS_EC2_METADATA_DISABLED=true AWS_MAX_ATTEMPTS=1
+export CONFIGURATION_DIRECTORY="$work/etc" HOME="$work" AWS_MAX_ATTEMPTS=1
 
 # shellcheck disable=SC2086 # commands have several words
 every_command_works() {

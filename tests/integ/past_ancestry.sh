@@ -47,7 +47,7 @@ cp -r stranger/data/backups/. parent/data/backups
 for point in 7 "$foreign" release latest; do
 	expect_status 1 ask parent get --at "$point" k
 done
-expect_status 1 ask parent restore --revision 7 --yes
+expect_status 1 ask parent restore 7 --yes
 oldest=$(ask parent backup new)
 forked=$(put parent forked)
 backup=$(ask parent backup new)
@@ -68,7 +68,7 @@ for points in "$first $forked" "$first"; do
 done
 for point in "$later" 7; do
 	refused 1 'the history covers' ask child get --at "$point" k
-	expect_status 1 ask child restore --revision "$point" --yes
+	expect_status 1 ask child restore "$point" --yes
 done
 
 echo "only for a cluster administrator"
@@ -82,9 +82,9 @@ echo "the ancestors are inherited through backups and the archive"
 own=$(put child own)
 backup=$(ask child backup new)
 tally restore --from "$work/child/data/backups/$backup" --data-dir heir1/data >/dev/null
-expect_status 1 tally restore --from "$work/archive" --revision "$own" --data-dir heir2/data
+expect_status 1 tally restore --from "$work/archive" "$own" --data-dir heir2/data
 tally restore --from "$work/archive" --cluster "$(ask child --json status | jq -r .cluster_id)" \
-	--revision "$own" --data-dir heir2/data >/dev/null
+	"$own" --data-dir heir2/data >/dev/null
 for heir in heir1 heir2; do
 	start_archiving $heir
 	cp -r parent/data/backups/. $heir/data/backups

@@ -78,16 +78,15 @@ setup() {
 
 test_a_dry_run_lists_the_changes() {
 	was=$(revision)
-	expect_status 0 tally restore --from "$full" --prefix app/ --dry-run
-	expect_match '^source: cluster .* scope tenant default, path app, 3 entries$'
+	expect_status 0 tally restore "$full" app/ --dry-run
+	expect_match '^source: cluster .* scope tenant default, path app, 2 entries$'
 	sed -i '/^source: /d' out
 	expect_out "change  app/a
 add     app/b
 remove  app/c
-add     /blobs/app/big
-would restore $full: 2 added, 1 changed, 1 removed
+would restore $full: 1 added, 1 changed, 1 removed
 API keys that are valid after the restore: 0
-to do this: tally restore $full --prefix app/ --yes"
+to do this: tally restore $full /keys/app/ --yes"
 	[ "$(revision)" = "$was" ] || fail "a dry run changed the store"
 }
 
@@ -95,9 +94,9 @@ test_refusals_change_nothing() {
 	refuses 2 'was a preview' --from "$full"
 	refuses 2 'is required' --yes
 	refuses 1 'not found' --from 20000101T000000Z-000001 --yes
-	refuses 1 "$(date -u +%Y-)" --time 2001-01-01T00:00:00Z --yes
-	refuses 1 'no keys or blobs at or below' --from "$full" --prefix app/bi --yes
-	refuses 1 'no keys or blobs at or below' --from "$work/saved/$full" --prefix typo --yes
+	refuses 1 "$(date -u +%Y-)" 2001-01-01T00:00:00Z --yes
+	refuses 1 'at or below' "$full" /blobs/app/bi --yes
+	refuses 1 'at or below' --from "$work/saved/$full" /keys/typo --yes
 	refuses 1 'for blobs, write /blobs/app/big' --from full.tar app/big/ --yes
 	refuses 1 'only tenant "shop"' --from "$shop" -t default --yes
 	cp full.tar damaged.tar
@@ -117,7 +116,7 @@ test_a_dry_run_reports_a_lock() {
 	tally lock app/c -- sh -c 'touch held; until [ -e release ]; do sleep 0.1; done' &
 	holder=$!
 	wait_for test -e held
-	for source in "$full" full.tar "saved/$full" "archive --revision $old_revision"; do
+	for source in "$full" full.tar "saved/$full" "archive $old_revision"; do
 		wait_for is_archived
 		# shellcheck disable=SC2086 # several words
 		refuses_alike ' app/c is locked' --from $source
@@ -132,7 +131,7 @@ test_a_restore_warns_of_running_jobs() {
 	tally lock app/a -- sh -c 'touch running; until [ -e finish ]; do sleep 0.1; done' &
 	holder=$!
 	wait_for test -e running
-	for source in "$full" full.tar "archive --revision $old_revision"; do
+	for source in "$full" full.tar "archive $old_revision"; do
 		wait_for is_archived
 		# shellcheck disable=SC2086 # several words
 		set -- --from $source
@@ -173,7 +172,7 @@ test_everything_is_restored_in_one_revision() {
 	undo_to_new
 	# The restore is itself archived.
 	wait_for is_archived
-	expect_status 0 tally restore --from archive --revision $((was + 1)) --yes
+	expect_status 0 tally restore --from archive $((was + 1)) --yes
 	expect_state old
 	undo_to_new
 	expect_no_leftovers
@@ -181,7 +180,7 @@ test_everything_is_restored_in_one_revision() {
 
 test_other_sources() {
 	wait_for is_archived
-	for source in "$full" "--time $old_time" "--from archive --revision $old_revision" "--from saved" "--from -"; do
+	for source in "$full" "$old_time" "--from archive $old_revision" "--from saved" "--from -"; do
 		# shellcheck disable=SC2086 # several words
 		expect_status 0 tally restore $source --yes <full.tar
 		expect_state old
@@ -204,11 +203,11 @@ test_scopes() {
 	expect_state expected
 	undo_to_new
 	tally set apple new
-	expect_status 0 tally restore --from saved/"$full" --prefix app --yes
+	expect_status 0 tally restore --from saved/"$full" /keys/app --yes
 	[ "$(tally get app/a)$(tally get apple)" = 1new ] || fail "the path was taken for a prefix"
 	tally delete apple
 	undo_to_new
-	expect_status 0 tally restore --time "$old_time" --prefix app/ --yes
+	expect_status 0 tally restore "$old_time" app/ --yes
 	[ "$(tally get app/a)$(tally get other)" = 1new ] || fail "the prefix was not respected"
 	undo_to_new
 	expect_no_leftovers
@@ -318,6 +317,12 @@ test_without_history_only_saved_values_are_overwritten() {
 	expect_state old
 	expect_match "^to undo this: tally restore $saved.*backup create -s "
 	undo_to_new
+	# Over HTTP, a path stands for both the keys and the blobs.
+	tally blob put app/added new
+	state >new
+	http "restore?from=$full&prefix=app&saved=$(tally backup new)&yes=true" -X POST >result
+	sh -ec "$(jq -r .undo result)"
+	expect_state new
 	expect_no_leftovers
 }
 
@@ -406,7 +411,7 @@ test_missing_topics_are_reported() {
 	expect_match '^not restored: 2 topics; .* --data-dir'
 	expect_status 0 tally --json restore topics.tar -t shop --yes
 	expect_json '.topics_not_restored == 1'
-	expect_status 0 tally --json restore topics.tar --prefix app --dry-run
+	expect_status 0 tally --json restore topics.tar app --dry-run
 	expect_json '.topics_not_restored == 0'
 }
 

@@ -37,25 +37,25 @@ take_backups() {
 
 test_every_kind_of_restore_names_its_source() {
 	take_backups
-	for source in nightly "--from nightly" "--from latest" "--revision $good" \
-		"--from site/nightly --key-file key" "--from nightly --key-file key"; do
+	for source in nightly "--from nightly" "--from latest" "$good" \
+		"--from site/nightly --encryption-key-file key" "--from nightly --encryption-key-file key"; do
 		# shellcheck disable=SC2086 # several words
-		expect_status 0 tally restore $source --prefix app --dry-run
-		expect_source 'tenant default, path app' 2
+		expect_status 0 tally restore $source /keys/app/host --dry-run
+		expect_source 'tenant default, path app/host' 1
 		expect_match '0 added, 1 changed, 0 removed'
 	done
 	tally --json restore --from nightly --dry-run | jq -e --arg id "$cluster" \
 		'.cluster_id == $id and .scope == "all tenants" and .entries == 3 and .age_s >= 0'
-	expect_status 0 tally restore --from latest --key-file key -D all
+	expect_status 0 tally restore --from latest --encryption-key-file key -D all
 	expect_match "^restored $all"
 	expect_source 'all tenants' 3
-	tally --json restore --from latest -t shop --key-file key -D shop |
+	tally --json restore --from latest -t shop --encryption-key-file key -D shop |
 		jq -e --arg id "$shop" '.id == $id and .scope == "tenant shop"'
-	expect_status 0 tally restore --from handover --key-file key -D labelled
+	expect_status 0 tally restore --from handover --encryption-key-file key -D labelled
 	expect_source 'tenant shop' 1
 	mkfifo pipe
 	tally backup download nightly >pipe &
-	expect_status 0 tally restore --from pipe --key-file key -D piped
+	expect_status 0 tally restore --from pipe --encryption-key-file key -D piped
 	expect_source 'all tenants' 3
 	expect_status 0 tally backup diff nightly "$all"
 	refused 1 'tenant.*shop' tally backup diff nightly handover
@@ -70,31 +70,31 @@ test_a_cluster_with_a_key_refuses_plaintext() {
 	stop_daemon
 	take_backups
 	from=$work/other/data/backups/$plain
-	for options in '' '--key-file key'; do
+	for options in '' '--encryption-key-file key'; do
 		# shellcheck disable=SC2086 # several words
 		refused 1 'plaintext|not encrypted' tally restore --from "$from" $options --yes
 	done
 	expect_status 22 http restore -d "{\"from\":\"$from\",\"yes\":true}"
-	expect_status 1 tally restore --from "$from" --key-file key -D refused
+	expect_status 1 tally restore --from "$from" --encryption-key-file key -D refused
 	[ "$(tally get app/host)" = oops ] || fail "plaintext was restored"
 	expect_status 0 tally restore --from "$from" --allow-plaintext --dry-run
-	expect_status 0 tally restore --from sealed.tar --key-file key --dry-run
+	expect_status 0 tally restore --from sealed.tar --encryption-key-file key --dry-run
 }
 
 test_a_backup_is_refused_under_the_id_of_another() {
 	take_backups
 	cp sealed.tar "site/$shop/data"
-	expect_status 1 tally restore --from "site/$shop" --key-file key -D swapped
+	expect_status 1 tally restore --from "site/$shop" --encryption-key-file key -D swapped
 	expect_err "holds another backup, $all"
 	mv "site/$shop/data" site/data
-	expect_status 0 tally --json restore --from site -t shop --key-file key -D planted
+	expect_status 0 tally --json restore --from site -t shop --encryption-key-file key -D planted
 	[ "$(jq -r .id "$work/out")" != "$all" ] || fail "a file has displaced the location"
 	rm site/data
 }
 
 test_lost_chunks_of_unchanged_blobs_are_repaired() {
 	take_backups
-	for source in "$good" nightly "--from sealed.tar --key-file key"; do
+	for source in "$good" nightly "--from sealed.tar --encryption-key-file key"; do
 		wait_for is_archived
 		if [ "$source" = "$good" ]; then
 			rm "$(photo_chunk)"
@@ -127,7 +127,7 @@ test_a_restored_cluster_shares_the_location_of_its_parent() {
 
 	# It lists its parent's changes to administrators.
 	mkdir heir
-	tally restore --from site --key-file key -D heir/data
+	tally restore --from site --encryption-key-file key -D heir/data
 	start_daemon "$work/heir" -c yaml
 	tally set app/host new
 	[ "$(tally history app/host | cut -d ' ' -f 3 | xargs)" = 'put put put' ] ||
@@ -139,15 +139,15 @@ test_a_restored_cluster_shares_the_location_of_its_parent() {
 	stop_daemon
 
 	# Of two clusters in a location, one must be named.
-	refused 1 "$cluster" tally restore --from site --key-file key -D either
-	expect_status 0 tally restore --from site --key-file key -D parent \
+	refused 1 "$cluster" tally restore --from site --encryption-key-file key -D either
+	expect_status 0 tally restore --from site --encryption-key-file key -D parent \
 		--cluster "$(echo "$cluster" | cut -c 1-8)"
 	expect_source 'all tenants' 3
-	expect_status 1 tally restore --from sealed.tar --key-file key -D wrong --cluster 00000000
+	expect_status 1 tally restore --from sealed.tar --encryption-key-file key -D wrong --cluster 00000000
 }
 
 is_based() {
-	tally --json backup status --from rolled --key-file "$1" |
+	tally --json backup status --from rolled --encryption-key-file "$1" |
 		jq -e 'any(..; objects and .bases? > 0)'
 }
 
@@ -167,8 +167,8 @@ test_in_a_rolling_rotation_only_the_new_key_restores_the_newest_state() {
 	archive_with next true
 	archive_with key tally backup new
 	archive_with next tally set k last
-	refused 1 'may be the newest state' tally restore --from rolled --key-file key -D stale
-	expect_status 0 tally restore --from rolled --key-file next --old-key-files key -D rotated
+	refused 1 'may be the newest state' tally restore --from rolled --encryption-key-file key -D stale
+	expect_status 0 tally restore --from rolled --encryption-key-file next --old-encryption-key-files key -D rotated
 	expect_match ' 1 entries$'
 }
 

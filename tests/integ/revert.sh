@@ -259,7 +259,7 @@ test_a_restore_of_all_tenants_and_its_undo() {
 	[ "$(tally -t shop get cart)$(tally -t late ls)" = old ] || fail "$(cat out)"
 	on_socket undo
 	[ "$(tally -t shop get cart)$(tally -t late get key)" = newnew ] || fail "$(cat out)"
-	expect_status 0 tally -t shop restore --revision "$start" --yes
+	expect_status 0 tally -t shop restore "$start" --yes
 	has app/host=new
 	undo
 	[ "$(tally -t shop get cart)" = new ] || fail "$(cat out)"

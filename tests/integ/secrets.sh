@@ -91,7 +91,7 @@ try tally rotate-secret "$marker"
 for command in "$key" "--$key" "-s $key ping" "-t $key ls" "get $key" "key show $key" "key disable $fake_key" \
 	"-u https://user:$marker@127.0.0.1:1 ping" "-u https://user:$marker,x@127.0.0.1:1 ping" \
 	"-u ftp://user:$marker@host ping" "config log.level $key" \
-	"restore -D new --from s3://id:$marker@bucket" "restore -D new --from . --key-file $marker" \
+	"restore -D new --from s3://id:$marker@bucket" "restore -D new --from . --encryption-key-file $marker" \
 	"restore -D new --from . --passphrase-file $marker"; do
 	# shellcheck disable=SC2086 # a list of words
 	try tally $command

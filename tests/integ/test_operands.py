@@ -20,7 +20,8 @@ def test_a_label_is_the_point_of_a_restore(sandbox, node):
     backups = f"{node.data}/backups"
     assert "a point or a path" in node.tally("restore", backups, "deploy", status=2).err
     assert "backup:2" in node.tally("restore", "2", "--yes", status=2).err
-    node.tally("restore", "--revision", "2", "--dry-run")
+    assert "revision:2" in node.tally("restore", "2", "--yes", status=2).err
+    assert "tally restore revision:2 " in node.tally("restore", "revision:2", "--dry-run").out
     sandbox.write("deploy", "")
     assert "backup:deploy" in run("tally", "-s", node.socket, "restore", "--from", "deploy",
                                   cwd=sandbox.dir, status=2).err

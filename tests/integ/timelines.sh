@@ -292,7 +292,7 @@ test_a_clock_that_jumps_ahead_expires_nothing() {
 	tally scrub
 	tally scrub
 	tally backup verify "$first"
-	restores first --revision 1
+	restores first 1
 }
 
 # set_hour HOUR: of the day after tomorrow.

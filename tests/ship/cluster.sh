@@ -47,7 +47,7 @@ on db1 tally backup new cluster
 on db2 systemctl start tally-drill.service
 before=$(date -u +%FT%T.%NZ)
 on db2 tally delete greeting
-on db2 tally restore --time "$before" --yes
+on db2 tally restore "$before" --yes
 expect hello on db3 tally get greeting
 
 step "a member returns after its packages were purged"

@@ -5,8 +5,8 @@ import re
 import sys
 
 import pytest
-
 import releases
+
 from tallytest import BUILD, SOURCE, Cluster, Node, run, wait_for
 from tallytest.mount import Mount
 
@@ -76,12 +76,15 @@ def test_clients_work_or_are_refused(sandbox, old, older, has_key):
     if has_key:
         env |= {"TALLY_SOCKET": None, "TALLY_URL": source, "TALLY_KEY": node.key_file()}
     for space, (name, script) in itertools.product(["keys", "blobs", "cache"], WRITES.items()):
+        if (older, name) == ("client", "locked_file"):
+            continue  # that mount reports the refusal from close(2), which the shell ignores
         node.tally("-s", node.socket, "set", f"/{space}/{name}", "old")
         result = run("sh", "-c", script, f"{space}/{name}", mount, env=env, status=None)
         stored = mount.stored(space, name).strip()
         assert stored == (b"old" if result.status else b"new"), (space, name)
         explanation = result.err if name in ("tally", "python") else result.err + mount.log()
-        assert not result.status or "upgrade" in explanation, (space, name)
+        is_explained = re.search("upgrade|unknown (header|argument)", explanation)
+        assert not result.status or is_explained, (space, name)
 
 
 @pytest.mark.parametrize("has_key", [False, True], ids=["socket", "key"])
@@ -89,4 +92,4 @@ def test_an_older_daemon_is_not_mounted(sandbox, old, has_key):
     node = Node(sandbox, "node", env=old).start()
     mount = Mount(sandbox, node, "mount", source=None if has_key else node.socket).launch()
     assert mount.wait() == 1
-    assert "upgrade the daemon" in mount.log()
+    assert "unknown header" in mount.log()

@@ -439,17 +439,19 @@ static int restore_by_point(struct restore *r)
 {
 	struct cli *c = r->cli;
 	const char *point = c->given[CLI_AT];
-	const bool is_operand = point == c->args[0];
+	const size_t marked = strlen(POINT_REVISION_PREFIX);
 
-	if (is_operand && r->query.kind == REPO_REVISION &&
-	    daemon_has_backup(c, point)) {
+	if (r->query.kind != REPO_REVISION)
+		return cli_restore_remote(c, point);
+	if (strncmp(point, POINT_REVISION_PREFIX, marked) == 0)
+		return cli_restore_remote(c, point + marked);
+	if (daemon_has_backup(c, point)) {
 		(void)tally_fail(&r->msg, 0,
 		    "a backup has this label; write '" POINT_BACKUP_PREFIX
-		    "%s' for it, or else --revision %s",
+		    "%s' for it, or else '" POINT_REVISION_PREFIX "%s'",
 		    point, point);
 		return cli_misuse(c, point, r->msg.text);
 	}
-	cli_begin(c, "restore");
 	return cli_restore_remote(c, point);
 }
 
@@ -519,7 +521,7 @@ static bool begins_with_point(const struct cli *c, bool has_from_option)
 	return has_from_option && may_be_point(c->args[0]);
 }
 
-/* Store POINT and PATH as the options --at and --prefix, which they were. */
+/* Store POINT as CLI_AT, and PATH as CLI_PREFIX. */
 static int take_operands(struct cli *c, struct tally_errmsg *msg)
 {
 	const char **point = &c->given[CLI_AT], **path = &c->given[CLI_PREFIX];
@@ -527,12 +529,12 @@ static int take_operands(struct cli *c, struct tally_errmsg *msg)
 	const bool has_from_option = c->given[CLI_FROM_FILE];
 	unsigned next = 0;
 
-	if (c->n_args && !*point && !has_from_option && take_source(c, msg))
+	if (c->n_args && !has_from_option && take_source(c, msg))
 		return TALLY_EINVAL;
 	from = c->given[CLI_FROM_FILE];
-	if (!*point && c->n_args && begins_with_point(c, has_from_option))
+	if (c->n_args && begins_with_point(c, has_from_option))
 		*point = c->args[next++];
-	if (next < c->n_args && !*path && *c->args[next]) {
+	if (next < c->n_args && *c->args[next]) {
 		if (cli_take_name(c, c->args[next++], msg))
 			return TALLY_EINVAL;
 		*path = *c->path ? c->path : "/";
@@ -603,6 +605,9 @@ static int restore_from_source(struct restore *r, struct cli *c)
 		if (status)
 			return status;
 	}
+	err = store_check_libraries(&r->msg);
+	if (err)
+		return cli_fail(c, NULL, err, r->msg.text);
 	err = cli_repo_init(&r->repo, c, &r->msg);
 	if (err)
 		status = fail(r, err);

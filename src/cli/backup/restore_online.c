@@ -17,6 +17,7 @@
 #include "base/text.h"
 #include "cli/columns.h"
 #include "repo/restore/source.h"
+#include "wire/api/point.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
 
@@ -362,7 +363,7 @@ static void pin_restore(struct cli *c, const char *source, enum origin origin,
 	else if (backup_id_valid(source))
 		add_word(out, tally_strdup(source));
 	else
-		add_word(out, tally_format("--revision=%s",
+		add_word(out, tally_format(POINT_REVISION_PREFIX "%s",
 				  cli_field(cli_json(c), "source_revision")));
 	if (origin != ORIGIN_LOCATION)
 		omitted |= CLI_BIT(CLI_FROM_FILE);

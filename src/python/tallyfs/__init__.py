@@ -939,8 +939,6 @@ class _Response(NamedTuple):
         except (ValueError, KeyError, TypeError):
             message = f"HTTP status {self.status}"
             code = "TALLY_EUNKNOWN" if self.status >= 500 else "TALLY_EINVAL"
-        if message.startswith("unknown header"):
-            message += "; upgrade the daemon if it is older than this client"
         if code in _TRANSIENT:
             return Unavailable(message, code)
         return _REFUSALS.get(code, Refused)(message, code)

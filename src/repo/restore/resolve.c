@@ -71,7 +71,6 @@ static bool is_label(const struct search *s, const struct manifest *m)
 static void choose(struct search *s, size_t site, const struct manifest *m)
 {
 	s->choice->site = site;
-	/* cppcheck-suppress nullPointer ; it misses a caller's assertion */
 	s->choice->manifest = *m;
 	s->choice->revision = s->choice->manifest.state.revision;
 	s->choice->time_ns = s->choice->manifest.created_ns;
@@ -379,7 +378,7 @@ static int compare_with_archive(
 	return tally_fail(s->msg, TALLY_EINVAL,
 	    "the cluster was rolled back, so either backup %s (revision %" PRIu64
 	    ") or the archive (revision %" PRIu64
-	    ") may be meant; name the ID or use --revision",
+	    ") may be meant; name the ID or the revision",
 	    m->id, m->state.revision, s->newest.last);
 }
 

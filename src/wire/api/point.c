@@ -69,13 +69,17 @@ static uint64_t parse_range(const char *text)
 bool point_parse(const char *text, struct point_spec *out)
 {
 	const struct tally_bytes all = tally_bytes_str(text);
+	const bool is_marked =
+	    tally_bytes_starts(all, tally_bytes_str(POINT_REVISION_PREFIX));
+	const char *number =
+	    is_marked ? text + strlen(POINT_REVISION_PREFIX) : text;
 
 	*out = (struct point_spec){0};
 	if (!all.len || all.len > POINT_TEXT_MAX)
 		return false;
-	if (strspn(text, "0123456789") == all.len)
+	if (*number && !number[strspn(number, "0123456789")])
 		return tally_duration_parse(
-		    all, TALLY_DURATION_S, &out->revision);
+		    tally_bytes_str(number), TALLY_DURATION_S, &out->revision);
 	out->revision = parse_range(text);
 	if (out->revision)
 		return true;

@@ -10,6 +10,8 @@
 
 /* Marks the name of a backup that could be taken for another kind of point. */
 #define POINT_BACKUP_PREFIX "backup:"
+/* Marks a number as a revision, although a backup may have it as its label. */
+#define POINT_REVISION_PREFIX "revision:"
 /* For help texts and error messages. */
 #define POINT_SYNTAX                                                           \
 	"a revision, a time such as 2026-01-31 14:30 (UTC) or 10m-ago, or a backup's ID or label"
@@ -17,7 +19,7 @@
 enum { POINT_TEXT_MAX = 263 }; /* the prefix and the longest label */
 
 enum point_kind {
-	POINT_REVISION, /* 4710 */
+	POINT_REVISION, /* 4710, revision:4710 */
 	POINT_TIME,     /* 2026-01-31 14:30; see tally_clock_parse */
 	POINT_AGO,      /* 1h30m-ago, 10m, 5 minutes ago, yesterday, now */
 	POINT_BACKUP,   /* anything else: an ID, a label or `latest` */

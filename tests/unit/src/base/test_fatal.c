@@ -207,7 +207,6 @@ static void on_overflow(int signum)
 static void *overflow(void *arg)
 {
 	while (!arg) {
-		/* cppcheck-suppress allocaCalled */
 		*(volatile char *)alloca(1024) = 0;
 	}
 	return arg;

@@ -109,15 +109,20 @@ START_TEST(other_spellings_name_the_same_command)
 }
 END_TEST
 
-START_TEST(former_names_of_options_are_accepted)
+START_TEST(former_options_are_refused)
 {
-	ck_assert_int_eq(parse("--key a restore --key-file b --old-key-files=c "
-			       "--blobs-key-file d"),
-	    0);
-	ck_assert_str_eq(c.given[CLI_KEY], "a");
-	ck_assert_str_eq(c.given[CLI_KEY_FILE], "b");
-	ck_assert_str_eq(c.given[CLI_OLD_KEY_FILES], "c");
-	ck_assert_str_eq(c.given[CLI_BLOBS_KEY_FILE], "d");
+	static const char *const lines[] = {"--key a get k", "get k --key=a",
+	    "restore --key-file b", "restore --old-key-files=c",
+	    "restore --blobs-key-file d", "restore --at 7",
+	    "restore --time 10m", "restore --revision=7",
+	    "restore 7 --prefix app", "get k --time 10m", "get k --revision 7",
+	    "debug connections --after 7"};
+
+	for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
+		ck_assert_int_eq(parse(lines[i]), TALLY_EINVAL);
+		ck_assert_msg(
+		    strstr(msg.text, "unknown option"), "%s", msg.text);
+	}
 }
 END_TEST
 
@@ -231,7 +236,6 @@ START_TEST(former_spellings_are_rewritten)
 	    {"log-truncate --force", "gc", "log"},
 	    {"breaker status s3", "breaker", "s3"},
 	    {"xattr list a", "xattr get", "a"},
-	    {"debug connections --after 7", "debug", "connections"},
 	    {"-- subscribe -t", "events", "-t"},
 	};
 
@@ -241,9 +245,6 @@ START_TEST(former_spellings_are_rewritten)
 		ck_assert_str_eq(c.args[0], rows[i][2]);
 	}
 	ck_assert(c.given[CLI_FOLLOW]);
-	ck_assert_int_eq(parse("restore --revision=7 --prefix app"), 0);
-	ck_assert_str_eq(c.given[CLI_AT], "7");
-	ck_assert_str_eq(c.given[CLI_PREFIX], "app");
 }
 END_TEST
 
@@ -258,8 +259,8 @@ START_TEST(guesses_fail_with_the_right_command)
 	    {"get -recurse app/", "-recurse; use 'tally list -r"},
 	    {"rm -rf app", "-f; omit it; with -r, use --yes"},
 	    {"--endpoints=db1 get a", "use --url URL"},
-	    {"restore --time 1700000000", "'1700000000' is not a time"},
-	    {"get a --revision 10m", "'10m' is not a revision"},
+	    {"restore --time 1700000000", "'tally restore POINT [PATH]'"},
+	    {"get a --revision 10m", "use --at POINT"},
 	};
 
 	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
@@ -325,8 +326,8 @@ static void check_example(const struct cli_cmd *cmd, struct tally_bytes line)
 	cli_fini(&c);
 	ck_assert_msg(!cli_parse(&c, (int)words.we_wordc, words.we_wordv, &msg),
 	    "%s: %s", text, msg.text);
-	ck_assert_msg(c.cmd == cmd && !c.former, "%s is not an example of %s",
-	    text, cmd->name);
+	ck_assert_msg(
+	    c.cmd == cmd, "%s is not an example of %s", text, cmd->name);
 	cli_fini(&c);
 	wordfree(&words);
 }
@@ -513,7 +514,7 @@ int main(void)
 	const TTest *tests[] = {options_may_precede_or_follow_operands,
 	    short_options_cluster, values_may_look_like_options,
 	    commands_of_two_words, other_spellings_name_the_same_command,
-	    former_names_of_options_are_accepted, mistakes_get_a_suggestion,
+	    former_options_are_refused, mistakes_get_a_suggestion,
 	    help_of_everything, wrong_lines_are_refused, numbers_are_exact,
 	    error_codes_map_to_exit_statuses, table_is_consistent,
 	    every_command_has_examples_that_parse,

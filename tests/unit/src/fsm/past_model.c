@@ -13,7 +13,7 @@ const struct entry *find(const struct state *s, struct tally_bytes key)
 	for (size_t i = 0; i < s->count; i++)
 		if (tally_bytes_eq(s->records[i].key, key))
 			return &s->records[i].e;
-	return NULL;
+	return nullptr;
 }
 
 uint64_t ino_of(const struct state *s, struct tally_bytes key)
@@ -54,7 +54,7 @@ static enum verdict judge_entry(const struct state *point,
 	bool is_open = true, is_closed = false, is_exempt = false;
 
 	for (const struct state *s = point; s <= now; s++) {
-		const struct entry *e = s->is_known ? find(s, key) : NULL;
+		const struct entry *e = s->is_known ? find(s, key) : nullptr;
 
 		if (!s->is_known)
 			return MAY_PASS;

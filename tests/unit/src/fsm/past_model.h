@@ -21,12 +21,12 @@ struct state {
 	struct tally_buf bytes;
 };
 
-/* Return the entry with this key, or NULL. */
+/* Return the entry with this key, or nullptr. */
 const struct entry *find(const struct state *s, struct tally_bytes key);
 /* Return its inode number, or 0. */
 uint64_t ino_of(const struct state *s, struct tally_bytes key);
-/* Report whether s has entries below the key. */
-bool has_entries(const struct state *s, struct tally_bytes key);
+/* Report whether s has entries below dir. */
+bool has_entries(const struct state *s, struct tally_bytes dir);
 
 extern const struct cmd_caller user;
 

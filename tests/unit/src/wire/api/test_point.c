@@ -16,6 +16,9 @@ static struct point_spec parse(const char *text, enum point_kind kind)
 START_TEST(numbers_and_times_are_recognized)
 {
 	ck_assert_uint_eq(parse("4710", POINT_REVISION).revision, 4710);
+	ck_assert_uint_eq(parse("revision:7", POINT_REVISION).revision, 7);
+	ck_assert_str_eq(
+	    parse("revision:1a", POINT_BACKUP).backup, "revision:1a");
 	ck_assert_uint_eq(parse("2-15", POINT_REVISION).revision, 15);
 	ck_assert_int_eq(
 	    parse("1970-01-01T01:00:02+01:00", POINT_TIME).time_ns, 2000000000);
