@@ -1,13 +1,10 @@
 dist_bashcompletion_DATA = %D%/completion/tally %D%/completion/tallyfs
 dist_zshcompletion_DATA = %D%/completion/_tally
 EXTRA_DIST += %D%/setup %D%/systemd/tallyd.service.in %D%/systemd/tallyfs@.service.in
-EXTRA_DIST += %D%/check %D%/quickstart %D%/rolling-restart %D%/dev/node %D%/dev/load-keys %D%/dev/cluster %D%/dev/cppcheck.cfg %D%/dev/cppcheck.suppress %D%/dev/valgrind.supp
+EXTRA_DIST += %D%/check %D%/quickstart %D%/dev/node %D%/dev/load-keys %D%/dev/cluster %D%/dev/valgrind.supp
 EXTRA_DIST += %D%/dev/api-docs %D%/dev/api_results.py %D%/dev/bare-root %D%/dev/tsan.supp %D%/dev/tsan_descriptors.c
 EXTRA_DIST += %D%/dev/coverage %D%/dev/coverage.ld %D%/dev/coverage_counters.c
-EXTRA_DIST += %D%/daily-check %D%/grafana/tallyfs.json
-EXTRA_DIST += %D%/prometheus/prometheus.yml %D%/prometheus/alerts.yml %D%/prometheus/alerts_test.yml
-EXTRA_DIST += %D%/nginx/tally.conf
-EXTRA_DIST += %D%/cron %D%/debian %D%/logrotate
+EXTRA_DIST += %D%/debian
 # Users create secrets in these two directories, so list their files.
 EXTRA_DIST += %D%/container/Containerfile %D%/container/compose.yaml .dockerignore
 EXTRA_DIST += %D%/kubernetes/kustomization.yaml %D%/kubernetes/statefulset.yaml
@@ -17,6 +14,20 @@ EXTRA_DIST += %D%/systemd/tally-drill.service.in
 EXTRA_DIST += %D%/systemd/tally-mirror@.service.in %D%/kubernetes/mirror-sidecar.yaml
 if ENABLE_SERVER
 dist_bashcompletion_DATA += %D%/completion/tallyd
+# What the guides take from share/tallyfs. The packages and the tarball get it from here.
+dist_pkgdata_SCRIPTS = %D%/daily-check %D%/rolling-restart
+crondir = $(pkgdatadir)/cron
+dist_cron_DATA = %D%/cron/crontab
+dist_cron_SCRIPTS = %D%/cron/offsite-backup
+grafanadir = $(pkgdatadir)/grafana
+dist_grafana_DATA = %D%/grafana/tallyfs.json
+logrotatedir = $(pkgdatadir)/logrotate
+dist_logrotate_DATA = %D%/logrotate/tallyd
+nginxdir = $(pkgdatadir)/nginx
+dist_nginx_DATA = %D%/nginx/tally.conf
+prometheusdir = $(pkgdatadir)/prometheus
+dist_prometheus_DATA = %D%/prometheus/prometheus.yml %D%/prometheus/alerts.yml
+dist_prometheus_DATA += %D%/prometheus/alerts_test.yml
 endif
 if INSTALL_UNITS
 systemdsystemunit_DATA = %D%/systemd/tally-mirror@.service

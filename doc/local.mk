@@ -7,6 +7,8 @@ dist_man_MANS += %D%/man/tallyfs-setup.8
 endif
 
 dist_doc_DATA = \
+	COPYING \
+	ChangeLog \
 	README \
 	%D%/API-REFERENCE.md \
 	%D%/API.md \

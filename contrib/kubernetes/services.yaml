@@ -5,6 +5,8 @@ apiVersion: v1
 kind: Service
 metadata:
   name: tallyfs-peers
+  labels:
+    app.kubernetes.io/name: tallyfs # for a ServiceMonitor
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

@@ -5,6 +5,9 @@
 # when convenient. Every node reports the alarms and the lag of all members, so
 # those rules aggregate by member. A failover causes a few errors and slow requests,
 # which clients repeat, so a rule for those must wait longer than its range.
+#
+# The Prometheus Operator has its own labels endpoint and service, so ours arrive
+# there as exported_endpoint and exported_service. The rules accept both names.
 groups:
   # These keep one fault from raising alerts that point elsewhere.
   - name: tally-causes
@@ -22,7 +25,7 @@ groups:
   - name: tally-availability
     rules:
       - alert: TallyNodeDown
-        expr: up{job=~"tally.*"} == 0
+        expr: up{job=~"(.*/)?tally.*"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -70,7 +73,7 @@ groups:
           runbook: doc/OPERATIONS.md#tallyfrequentelections
 
       - alert: TallyFrequentRestarts
-        expr: changes(process_start_time_seconds{job=~"tally.*"}[15m]) > 2
+        expr: changes(process_start_time_seconds{job=~"(.*/)?tally.*"}[15m]) > 2
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} restarts frequently
@@ -81,8 +84,11 @@ groups:
     rules:
       - alert: TallyHighErrorRate
         expr: |
-          sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready"}[2m]))
-            / sum by (job, instance) (rate(tally_endpoint_requests_total{endpoint!~"ready|health|metrics"}[2m])) > 0.001
+          sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready",exported_endpoint!="ready"}[2m]))
+            / sum by (job, instance) (
+              rate(tally_endpoint_requests_total{exported_endpoint="",endpoint!~"ready|health|metrics"}[2m])
+              or rate(tally_endpoint_requests_total{exported_endpoint!="",exported_endpoint!~"ready|health|metrics"}[2m])
+            ) > 0.001
             unless on (job) tally:cannot_write
         for: 5m
         labels: {severity: warning}
@@ -93,7 +99,7 @@ groups:
 
       - alert: TallyManyErrors
         expr: |
-          sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready"}[2m])) * 60 > 10
+          sum by (job, instance) (rate(tally_endpoint_errors_total{code="5xx",endpoint!="ready",exported_endpoint!="ready"}[2m])) * 60 > 10
             unless on (job) tally:cannot_write
         for: 3m
         labels: {severity: critical}
@@ -259,7 +265,7 @@ groups:
           runbook: doc/OPERATIONS.md#tallyreadershigh
 
       - alert: TallyFileDescriptorsHigh
-        expr: process_open_fds{job=~"tally.*"} / process_max_fds > 0.8
+        expr: process_open_fds{job=~"(.*/)?tally.*"} / process_max_fds > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -268,7 +274,7 @@ groups:
           runbook: doc/OPERATIONS.md#tallyfiledescriptorshigh
 
       - alert: TallyHighCPU
-        expr: rate(process_cpu_seconds_total{job=~"tally.*"}[5m]) / tally_processors > 0.7
+        expr: rate(process_cpu_seconds_total{job=~"(.*/)?tally.*"}[5m]) / tally_processors > 0.7
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -371,7 +377,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The {{ $labels.service }} circuit breaker of {{ $labels.instance }} is open
+          summary: The {{ or $labels.exported_service $labels.service }} circuit breaker of {{ $labels.instance }} is open
           description: The service is unavailable, or an operator has tripped the breaker. Run tally breaker.
           runbook: doc/OPERATIONS.md#tallybreakeropen
 

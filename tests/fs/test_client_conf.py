@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 import tallyfs
-from tallytest import BUILD, DEADLINE_S, SOURCE, Node, run, wait_for
+from tallytest import BUILD, DEADLINE_S, SOURCE, Node, require, run, wait_for
 from tallytest.mount import Mount, install_clients, isolate_host
 
 pytestmark = pytest.mark.root
@@ -213,10 +213,51 @@ def test_all_clients_agree(host, name):
         list(pool.map(check, ["cli", "mount", *LIBRARIES]))
 
 
+@pytest.fixture(scope="module")
+def javascript(host):
+    """A command that prints "who" with the JavaScript example."""
+    require("node")
+    examples = shutil.copytree(SOURCE / "doc/examples/javascript", host.dir / "javascript")
+    return [shutil.which("node"), "--input-type=module", "-e", f"""
+        import {{ get }} from "{examples}/tally.mjs";
+        console.log((await get("get", {{ key: "who" }})).data);"""]
+
+
+# Without a node, the example would retry for half a minute.
+@pytest.mark.parametrize("name", [name for name in CASES if CASES[name].error != NO_NODE])
+def test_the_javascript_example_agrees(host, javascript, name):
+    case = CASES[name]
+    context = host.prepare(case)
+    variables = {"source": "URL", "key_file": "KEY", "ca_file": "CA", "tenant": "TENANT"}
+    context["env"] |= {f"TALLY_{variables[k]}": host.expand(v) for k, v in case.options.items()}
+    result = run(*([] if case.is_root else AS_USER), *javascript, status=None, **context)
+    assert (result.out.strip(), result.status == 0) == (case.who, not case.error), result
+    assert host.secret not in result.err
+
+
+def test_the_javascript_example_works_for_an_ordinary_user(host, javascript, sandbox):
+    require("getfattr")
+    context = host.prepare(Case())
+    sandbox.dir.chmod(0o755)
+    for name in "own", "host":  # the first mount has another key, and so another tenant
+        options = host.expand(f"allow_other,keyfile={{dir}}/{name}.key,ca={{ca}}")
+        Mount(sandbox, host.node, name, options, source=host.node.url()).start()
+    assert run(*AS_USER, *javascript, **context).out == "host\n"
+
+    context = host.prepare(Case(host=None, env={"XDG_RUNTIME_DIR": "/run/own"}))
+    script = f'console.log(...(await import("{host.dir}/javascript/settings.mjs")).addresses)'
+    assert run(*AS_USER, *javascript[:-1], script, **context).out == "/run/own/tally/tally.sock\n"
+
+
+def test_the_javascript_example_uses_the_settings_of_its_lock(host, javascript):
+    assert run("tally", "-k", "../own.key", "lock", "job", "--", *javascript,
+               **host.prepare(Case())).out == "own\n"
+
+
 def test_both_parsers_agree_on_generated_files(host, monkeypatch):
     """The key's file is missing, so an error shows which one would be sent to a source."""
     if IS_SANITIZED:
-        return
+        pytest.skip("Python cannot load a sanitized libtally")
     library = ctypes.CDLL(host.dir / "libtally.so.0.0.0")
     library.tally_last_error.restype = ctypes.c_char_p
     draw = random.Random(os.environ.get("TEST_SEED", "1"))
@@ -269,7 +310,7 @@ def test_both_parsers_agree_on_generated_files(host, monkeypatch):
 
 def test_a_set_id_program_ignores_the_user(host):
     if IS_SANITIZED:
-        return  # their runtimes cannot inspect a set-ID process
+        pytest.skip("the sanitizers cannot inspect a set-ID process")
     source = host.sandbox.write("setid.c", """#include <stdio.h>
         #include <tally.h>
         int main(void) {

@@ -1,21 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// A minimal client of the HTTP API for Node.js, shared by the recipes. It
-// connects to the comma-separated addresses in TALLY_URL, or else to
-// TALLY_SOCKET. TALLY_KEY, TALLY_CA, TALLY_TENANT and TALLY_FENCE are as in tally(1).
+// A minimal client of the HTTP API for Node.js, shared by the recipes.
+// settings.mjs finds the cluster. TALLY_FENCE is as in tally(1).
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { addresses, apiKey, ca, tenant } from "./settings.mjs";
 
-const { TALLY_URL, TALLY_SOCKET = "/run/tally/tally.sock", TALLY_KEY, TALLY_CA } = process.env;
-const { TALLY_TENANT, TALLY_FENCE } = process.env;
-const ca = TALLY_CA ? readFileSync(TALLY_CA) : undefined;
 const RETRY_MS = 30000;
-const addresses = (TALLY_URL || TALLY_SOCKET).split(",");
 let current = 0; // the index of the address to try first
 let cluster; // its id, so that a node of another cluster refuses our requests
 
@@ -46,8 +41,9 @@ const isUnanswered = (error) =>
 // it may have been applied, the error's code is TALLY_EUNKNOWN.
 async function request(method, route, { body, fence, waitMs = 0, read = json }) {
   const headers = fence ? { "X-Tally-Fence": fence } : {};
-  if (TALLY_KEY) headers.Authorization = `Bearer ${readFileSync(TALLY_KEY, "utf8").trim()}`;
-  if (TALLY_TENANT) headers["X-Tally-Tenant"] = TALLY_TENANT;
+  const key = await apiKey();
+  if (key) headers.Authorization = `Bearer ${key}`;
+  if (tenant) headers["X-Tally-Tenant"] = tenant;
   if (cluster) headers["X-Tally-Cluster"] = cluster;
   if (method === "POST") headers["Idempotency-Key"] = randomUUID();
   const deadline = performance.now() + waitMs + RETRY_MS;
@@ -77,7 +73,7 @@ function query(route, args) {
 }
 
 export async function post(route, args, fence) {
-  if (!route.startsWith("lock/")) fence ??= TALLY_FENCE;
+  if (!route.startsWith("lock/")) fence ??= process.env.TALLY_FENCE;
   return request("POST", route, { body: JSON.stringify(args), fence });
 }
 
