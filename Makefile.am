@@ -9,7 +9,7 @@ AM_CFLAGS = $(WARN_CFLAGS) $(WERROR) $(HARDEN_CFLAGS) $(SAN_FLAGS) -pthread
 AM_LDFLAGS = $(HARDEN_LDFLAGS) $(SAN_FLAGS) -pthread
 ARFLAGS = cr
 AM_DISTCHECK_CONFIGURE_FLAGS = --enable-werror --with-systemdsystemunitdir=yes
-EXTRA_DIST = README ChangeLog COPYING .clang-format
+EXTRA_DIST = .clang-format
 # Terminates lists that have one item per line.
 END =
 BUILT_SOURCES =
@@ -48,6 +48,7 @@ include tests/local.mk
 # $(set_paths) DIRECTORY FILE...
 set_paths = set_paths() { dir=$$1; shift; for file; do $(SED) -i \
 	-e 's|/etc/tally|$(sysconfdir)/tally|g' -e 's|/usr/share/doc/tallyfs|$(docdir)|g' \
+	-e 's|/usr/share/tallyfs|$(pkgdatadir)|g' \
 	-e '/^PATH=/s|/usr/local/sbin:/usr/local/bin|$(sbindir):$(bindir)|' \
 	-e 's|^ConfigurationDirectory=|Environment=CONFIGURATION_DIRECTORY=$(sysconfdir)/|' \
 	-e 's|^Environment=CONFIGURATION_DIRECTORY=/etc/|ConfigurationDirectory=|' \
@@ -57,6 +58,7 @@ install-exec-hook: $(install_fs)
 install-data-hook:
 	@$(set_paths) '$(python_moduledir)' __init__.py
 	@$(set_paths) '$(pkgdatadir)' $(dist_pkgdata_DATA)
+	@$(set_paths) '$(crondir)' $(dist_cron_DATA)
 	@$(set_paths) '$(systemdsystemunitdir)' $(systemdsystemunit_DATA)
 	@for page in $(dist_man_MANS); do $(set_paths) "$(mandir)/man$${page##*.}" $$page || exit; done
 .PHONY: install-mount-helper

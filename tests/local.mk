@@ -167,6 +167,7 @@ dist_check_SCRIPTS += \
 	tests/lint/fixtures.sh \
 	tests/lint/format.sh \
 	tests/lint/includes.sh \
+	tests/lint/javascript.sh \
 	tests/lint/libraft.sh \
 	tests/lint/man.sh \
 	tests/lint/released.sh \
@@ -174,6 +175,7 @@ dist_check_SCRIPTS += \
 	tests/lint/python.sh \
 	tests/lint/shell.sh \
 	tests/lint/source.sh \
+	tests/lint/tidy.sh \
 	tests/lint/words.sh \
 	$(END)
 EXTRA_DIST += \
@@ -194,6 +196,7 @@ EXTRA_DIST += \
 	tests/lib/otlp_collector.py \
 	tests/lib/proxy.py \
 	tests/lib/s3_proxy.py \
+	tests/lib/systemctl.py \
 	tests/lib/ws.py \
 	tests/lib/pytest \
 	tests/lib/tallytest/__init__.py \
@@ -226,6 +229,7 @@ tests_bin_tallyfs_SOURCES = $(tallyfs_SOURCES) %D%/lib/hooks.c
 tests_bin_tallyfs_LDADD = $(tallyfs_LDADD)
 endif
 endif
+EXTRA_DIST += %D%/lint/eslint %D%/lint/new-files .clang-tidy .ruff.toml
 check_tools += %D%/lint/op_dump
 tests_lint_op_dump_SOURCES = %D%/lint/op_dump.c
 tests_lint_op_dump_LDADD = $(storage_ldadd)

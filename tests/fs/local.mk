@@ -17,6 +17,8 @@ dist_check_SCRIPTS += \
 	tests/fs/feed.sh \
 	tests/fs/hard_links.sh \
 	tests/fs/installed.sh \
+	tests/fs/setup_restore.sh \
+	tests/fs/setup_takeover.sh \
 	tests/fs/keyfile.sh \
 	tests/fs/link_tools.sh \
 	tests/fs/logs.sh \

@@ -131,7 +131,7 @@ test_bucket() {
 		"$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY" "$AWS_ENDPOINT_URL" >credentials
 	mkdir conf.d
 	echo "s3: {credentials_file: $work/credentials}" >conf.d/s3.yaml
-	unset "${!AWS_@}"
+	unset AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_ENDPOINT_URL AWS_REGION
 	mkdir restored
 	cp db1.yaml tally.yaml
 	local_form+=([/var/lib/tally]=$work/restored/data)

@@ -61,6 +61,17 @@ test_an_interruption_signals_only_running_tests() {
 	expect_equal "$(cat signalled)" 1
 }
 
+# The processes of a long run use every ID several times.
+test_tests_keep_starting_when_process_ids_are_reused() {
+	require_root
+	echo 'mkfifo ended; read -r _ <ended' >first.sh
+	echo 'sleep 0.05; echo $((RANDOM % 8)) >/proc/sys/kernel/ns_last_pid' >wrap.sh
+	echo 'echo >ended' >last.sh
+	# shellcheck disable=SC2046 # a list of names
+	expect_status 0 env TEST_JOBS=2 TEST_TIMEOUT=120 unshare --pid --fork --mount-proc \
+		"$run" first.sh $(yes wrap.sh | head -n 30) last.sh
+}
+
 # A finding counts even if the test ignores the process's output and status.
 test_a_sanitizer_finding_fails_the_test() {
 	echo 'int main(int n, char **v) { return n + 2147483647; }' >overflow.c
@@ -81,6 +92,29 @@ test_a_malformed_request_fails_the_test_unless_it_is_expected() {
 	expect_match '] FAIL: hidden.sh .*malformed request: GET /db/api/v1/get: unknown argument "kye"'
 	sed 's/^/env -u TEST_TALLY_MALFORMED /' hidden.sh >expected.sh
 	expect_status 0 "$run" expected.sh
+}
+
+# Nothing here has an S3 location, so a broken guard sends no request either.
+test_a_program_that_could_use_instance_metadata_fails_the_test() {
+	variable=AWS_EC2_METADATA_DISABLED
+	echo "env -u $variable tally --version || true" >unset.sh
+	expect_status 1 "$run" unset.sh
+	expect_match "] FAIL: unset.sh .*started without $variable=true"
+	sed 's|^|AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:1 |' unset.sh >mock.sh
+	expect_status 0 "$run" mock.sh
+
+	start_daemon "$work/a"
+	prints true env -i PATH="$PATH" "${top_builddir:?}/tests/bin/tally" -s "$TALLY_SOCKET" \
+		lock job -- printenv $variable
+}
+
+test_a_test_has_only_its_own_loopback() {
+	require_root
+	require ip
+	echo 'readlink /proc/self/ns/net >namespace; ip -o link show up >links' >network.sh
+	expect_status 0 "$run" network.sh
+	[ "$(cat namespace)" != "$(readlink /proc/self/ns/net)" ] || fail "the network is shared"
+	expect_equal "$(cut -d ' ' -f 2 links)" lo:
 }
 
 test_a_named_test_ends_at_a_failed_command_and_the_next_one_runs() {

@@ -37,12 +37,38 @@ unsigned tally_batch_entries(unsigned usual)
 	return entries ? (unsigned)strtoul(entries, NULL, 10) : usual;
 }
 
-/* tests/run examines this file after each test. */
+/* Open the file in which any line makes tests/run fail the current test. */
+static FILE *open_findings(void)
+{
+	const char *path = getenv("TEST_TALLY_MALFORMED");
+
+	return path && *path ? fopen(path, "ae") : NULL;
+}
+
+/* Without credentials, the S3 client turns to the cloud's metadata service. On
+ * a build machine in that cloud, it would obtain the machine's role. */
+[[gnu::constructor]] static void disable_instance_metadata(void)
+{
+	const char *disabled = getenv("AWS_EC2_METADATA_DISABLED");
+	const char *mock = getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+	FILE *file;
+
+	if ((disabled && !strcmp(disabled, "true")) || (mock && *mock))
+		return;
+	setenv("AWS_EC2_METADATA_DISABLED", "true", 1);
+	file = open_findings();
+	if (!file)
+		return;
+	(void)fputs(
+	    "a program was started without AWS_EC2_METADATA_DISABLED=true\n",
+	    file);
+	(void)fclose(file);
+}
+
 void tally_report_malformed(
     const char *method, const char *target, const char *error)
 {
-	const char *path = getenv("TEST_TALLY_MALFORMED");
-	FILE *file = path && *path ? fopen(path, "ae") : NULL;
+	FILE *file = open_findings();
 
 	if (!file)
 		return;

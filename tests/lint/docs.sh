@@ -77,7 +77,8 @@ check_blocks() {
 	# The blocks named user* are run by the permission tests of the mount.
 	diff <(sed -n 's/^<!-- test: \(.*\) -->$/\1/p' "${how_to[@]}" | grep -v ^user | sort) \
 		<(sed -nE 's/^\s*(\w+=\S+ |.*\$\()?((runbook|join_to|documented|recipe) \S+|doc_block) ([a-z-]+).*/\4/p' \
-			tests/guides/{runbook,{examples,operations,scaling}.sh} tests/{ship,ship/site,portable}/*.sh | sort -u) ||
+			tests/guides/{runbook,{examples,operations,scaling}.sh} tests/{ship,ship/site,portable}/*.sh \
+			tests/integ/object_store.sh | sort -u) ||
 		complain "the blocks (<) differ from those that the tests run (>)"
 }
 

@@ -1,13 +1,14 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Run shellcheck on the shell scripts. The tests' own take three minutes, so
-# except for their libraries they need TEST_FULL=1, as in `contrib/check lint`.
+# except for their libraries and new files they need TEST_FULL=1, as in
+# `contrib/check lint`.
 #
 # It would analyse a library again for each script that sources it. It therefore
 # runs in a directory where each library is replaced by a summary.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-require shellcheck
+require shellcheck git
 
 # summarize FILE: print a script that sources the same files, defines the same
 # functions, and assigns and reads the same variables.
@@ -23,19 +24,20 @@ summarize() {
 	grep -oE '\$\{?[A-Za-z_][A-Za-z_0-9]*' "$work/code" | tr -d '{' | sort -u | xargs echo :
 }
 
-# Print the dialect and the path of each script.
+# Print the dialect and the path of each script. A new one may be anywhere.
 list_scripts() {
-	# shellcheck disable=SC2046 # .ci is absent from the tarball
-	find $([ ! -d .ci ] || echo .ci) contrib doc src daemon fs tests -type f ! -name '*~' \
+	# shellcheck disable=SC2046 # file names contain no spaces
+	find $(cat "$work/new") .ci contrib doc src daemon fs tests -type f ! -name '*~' \
 		! -name '*.[ch]' ! -path 'tests/data/*' ! -path '*/completion/_*' -exec awk '
 		FNR == 1 { shell = FILENAME ~ /completion/ ? "bash" : FILENAME ~ /\.sh(\.in)?$/ ? "sh" : "" }
-		FNR == 1 && /^#!.*[\/ ](ba)?sh( |$)/ { shell = /bash/ ? "bash" : "sh" }
+		FNR == 1 && /^#!.*[\/ ](ba|da)?sh( |$)/ { shell = /bash/ ? "bash" : "sh" }
 		FNR == 2 && shell && /^# shellcheck shell=/ { shell = substr($3, 7) }
 		FNR == 2 { if (shell) print shell, FILENAME; nextfile }' {} +
 }
 
 cd "$top_srcdir"
-list_scripts >"$work/scripts"
+tests/lint/new-files shell >"$work/new"
+list_scripts | sort -u >"$work/scripts"
 has_lines "$work/scripts" 100 || fail "found too few scripts"
 cut -d ' ' -f 2 "$work/scripts" | xargs grep -ho '^\. "$[^/]*/tests/[^"]*' | sed 's|^[^/]*/||' |
 	sort -u >"$work/libraries"
@@ -44,7 +46,12 @@ while read -r library; do
 	summarize "$library" >"$work/summaries/$library"
 done <"$work/libraries"
 
-[ "${TEST_FULL-}" = 1 ] || sed -i '\| tests/.*/|{ \| tests/lib/|!d }' "$work/scripts"
+if [ "${TEST_FULL-}" != 1 ]; then
+	awk 'FILENAME ~ /new$/ { is_new[$0]; next }
+		$2 in is_new || $2 !~ /^tests\/.*\// || $2 ~ /^tests\/lib\//' \
+		"$work/new" "$work/scripts" >"$work/selected"
+	mv "$work/selected" "$work/scripts"
+fi
 cd "$work/summaries"
 status=0
 for shell in sh dash bash; do
