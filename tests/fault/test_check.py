@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tallytest import BUILD, DEADLINE_S, RAW, Client, Cluster, run, tally, wait_for
-from tallytest.conditions import node_environment
+from tallytest.conditions import node_environment, start_s3_proxy
 from tallytest.namespace import unshare_mounts
 
 pytestmark = pytest.mark.root
@@ -134,16 +134,12 @@ def log_stalled(node):
 
 
 def no_bucket(node):
-    def call(method):
-        run("curl", "-fsS", "-X", method, "--aws-sigv4", "aws:amz:us-east-1:s3",
-            "-u", "test-user:test-secret", "-H", "x-minio-force-delete: true",
-            node.env["AWS_ENDPOINT_URL"] + "/tally", env=node.env)
-
-    call("DELETE")
+    """The proxy answers, because MinIO recreates a bucket that is deleted during an upload."""
+    node.sandbox.write("fault", "no-bucket")
     for each in node.cluster:  # a node notices when it uses the bucket
         can_write(each, DEADLINE_S)
     yield "restore access to blobs.s3"
-    call("PUT")
+    node.sandbox.write("fault", "")
 
 
 # The shape, the fault of each node, and the running nodes through which a write fails. Node 1 is
@@ -243,7 +239,7 @@ def set_up(sandbox, roles, faults):
     cluster = Cluster(sandbox, len(roles), env={
         "TALLY_MIN_FREE_BYTES": "8M", "TALLY_MAX_STORE_BYTES": "1M"}).name_members()
     has_bucket = not {no_bucket, cache_missing}.isdisjoint(faults)
-    s3 = node_environment(sandbox, "s3", 0) if has_bucket else {}
+    s3 = start_s3_proxy(sandbox, node_environment(sandbox, "s3", 0)) if has_bucket else {}
     for node, role in zip(cluster, roles):
         node.cluster, node.is_paused = cluster, False
         node.disk = small_disk(sandbox, node.dir / "disk", 400)

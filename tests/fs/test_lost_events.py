@@ -89,7 +89,9 @@ def by_websocket(topic, position):
 
 def by_cli(*options):
     def read(topic, position):
-        limit = ["--limit", len(set(by_stream(topic, position)) - {LOST})] if "-f" in options else []
+        limit = []
+        if "-f" in options:
+            limit = ["--limit", len(set(by_stream(topic, position)) - {LOST})]
         result = topic.node.tally("events", topic.name, "--from", position, *options, *limit,
                                   status=None)
         losses = result.err.count("no longer retained")
@@ -117,7 +119,8 @@ def by_python(topic, position):
 def by_libtally(topic, position):
     lines = []
 
-    @ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_char_p, ctypes.c_char_p, ctypes.c_uint64, ctypes.c_void_p)
+    @ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_char_p, ctypes.c_char_p, ctypes.c_uint64,
+                      ctypes.c_void_p)
     def on_line(line, *_):
         lines.append(json.loads(line))
         return lines[-1].get("data") == END
@@ -157,7 +160,8 @@ def histories():
     edges = [(before, "p" * count) for before in ("", "c", "p", "pppppp")
              for count in (RETAINED - 1, RETAINED)]
     drawn = [(rng.choice(["", "c"]) + "p" * rng.randrange(7),
-              "".join(rng.choices("ppppcd", k=rng.randrange(8)))) for _ in range(200 if FULL else 12)]
+              "".join(rng.choices("ppppcd", k=rng.randrange(8))))
+             for _ in range(200 if FULL else 12)]
     return [*edges, ("", "cp"), ("p", "pd"), *(h for h in drawn if h[0] or "d" not in h[1])]
 
 
@@ -250,4 +254,5 @@ def test_events_that_expire_before_earlier_ones(sandbox):
         assert form(middle, positions[middle]) == ([LOST] if form is by_python else [LOST, END])
         assert form(middle, 0) == ["old", END]
     assert by_pages(middle, positions[middle] - 1) == ["old", LOST, END]
-    assert (Mount(sandbox, node, "mount").start().path / "events/middle").read_text() == "old\nend\n"
+    mount = Mount(sandbox, node, "mount").start()
+    assert (mount.path / "events/middle").read_text() == "old\nend\n"

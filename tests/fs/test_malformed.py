@@ -32,7 +32,7 @@ def report(sandbox, monkeypatch):
 def test_a_malformed_request_is_recorded(sandbox, shared_node, report, replacement, reason):
     proxy = start_proxy(sandbox, shared_node, PROXY_REPLACE=replacement)
     result = tally("-u", proxy, "-k", shared_node.key_file(), "get", "a", status=None)
-    assert result.status and "upgrade the daemon if it is older" in result.err
+    assert result.status and reason in result.err
     assert reason in report.read_text()
 
 
@@ -59,4 +59,4 @@ def test_a_daemon_that_does_not_understand_the_mount_is_refused(sandbox, shared_
     proxy = start_proxy(sandbox, shared_node, PROXY_REPLACE="X-Tally-Key-Holder X-Tally-Bogus")
     mount = Mount(sandbox, shared_node, "mount", url=proxy).launch()
     assert mount.wait() == 1
-    assert "upgrade the daemon" in mount.log()
+    assert "unknown header" in mount.log()

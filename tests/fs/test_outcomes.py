@@ -18,7 +18,6 @@ import os
 import random
 import re
 import shutil
-import sys
 from collections import namedtuple
 from pathlib import Path
 
@@ -26,8 +25,8 @@ import pytest
 import tallyfs
 from lock_clients import PATIENCE_S, Failed, Libtally, Login, Python, Shell, libtally
 
-from tallytest import FULL, RAW, SOURCE, Cluster, require, run, seed, wait_for
-from tallytest.conditions import start_s3
+from tallytest import FULL, RAW, Cluster, require, run, seed, wait_for
+from tallytest.conditions import start_s3, start_s3_proxy
 from tallytest.files import become, fork, is_running, join, opened, outcome, put
 from tallytest.mount import Mount
 from tallytest.namespace import dropped_packets, unshare_mounts, unshare_network
@@ -405,11 +404,7 @@ def test_bucket_fails_while_the_node_is_idle(site, sandbox):
         yield
         sandbox.write("fault", "")
 
-    env, port = start_s3(sandbox), sandbox.free_port()
-    sandbox.spawn(sys.executable, SOURCE / "tests/lib/s3_proxy.py", port,
-                  env["AWS_ENDPOINT_URL"].rpartition(":")[2], sandbox.dir, log="proxy")
-    wait_for(lambda: run("ss", "-Htln", f"sport = :{port}").out, "the proxy")
-    env["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{port}"
+    env = start_s3_proxy(sandbox, start_s3(sandbox))
     site.start(timeout_s=SHORT_TIMEOUT_S, TALLY_BLOBS_BACKEND="s3",
                TALLY_BLOBS_S3="s3://tally/blobs", **env)
     site.check(failing(), ["blobs"])

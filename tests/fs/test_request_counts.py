@@ -23,10 +23,13 @@ def mount(module_sandbox):
     return mount.wait_until_caching()
 
 
-def requests(node):
+def requests(node, series="tally_http_requests_total"):
     lines = node.api.expect(200, "GET", "/metrics").text.splitlines()
-    return sum(int(line.split()[-1]) for line in lines
-               if line.startswith("tally_http_requests_total"))
+    return sum(int(line.split()[-1]) for line in lines if line.startswith(series))
+
+
+def lookups(node):
+    return requests(node, 'tally_endpoint_requests_total{endpoint="fs_stat"')
 
 
 @pytest.mark.parametrize("command, limit", [
@@ -94,7 +97,7 @@ BUDGETS = [
     ('cp -r "$0/tree" "$PWD/by-path"', 2.3, 4.3),
     ('$AS_USER cp -r "$0/tree" by-user', 2.3, 4.3),
     ('tar xf "$0/tree.tar"', 3.5, 5.5),
-    ('rsync -a "$0/tree/" synced', 5.5, 10.4),
+    ('rsync -a "$0/tree/" synced', 5.2, 10.4),
     ("ls -lR . && grep -r x synced", None, None),  # fills the caches
     ("ls -lR synced", 0.1, 0.1),
     ('rsync -a "$0/tree/" synced', 0.1, 0.1),
@@ -129,9 +132,15 @@ def test_requests_for_a_tree(request, sandbox, kind, space):
         missed = {}
         for command, for_values, for_blobs in BUDGETS:
             budget = for_blobs if space == "blobs" else for_values
-            before = requests(mount.node)
+            # While rsync creates values, it needs a lookup whenever the change feed has not just
+            # been current. That depends on the machine's speed: from 0 to 3 for each file.
+            is_timed = space != "blobs" and "rsync" in command and not (top / "synced").exists()
+            lookups_before, before = lookups(mount.node), requests(mount.node)
             run("sh", "-ec", command, sandbox.dir, cwd=top, env={"AS_USER": as_user})
-            count = round((requests(mount.node) - before) / FILES, 1)
+            sent = requests(mount.node) - before
+            if is_timed:
+                sent -= min(lookups(mount.node) - lookups_before, 3 * FILES)
+            count = round(sent / FILES, 1)
             print(name, command, count)
             if budget and count > budget:
                 missed[command] = count

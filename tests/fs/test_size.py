@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from drawn import send
 
-from tallytest import run, wait_for
+from tallytest import BUILD, run, wait_for
 from tallytest.files import APPEND, assert_same, fork, get, is_running, join, open_busy, opened, put
 from tallytest.mount import Mount
 
@@ -365,6 +365,18 @@ def test_a_lock_waits_for_a_slow_refresh_without_losing_its_lease(sandbox, there
         finally:
             os.kill(dropper, signal.SIGCONT)
         join(waiter)
+
+
+def test_a_kernel_that_does_not_raise_the_size_is_refused(sandbox, there):
+    put(rule := sandbox.dir / "rule", b"store /dev/fuse eio")
+    wrapper = ["env", f"LD_PRELOAD={BUILD}/tests/fault/inject.so", f"INJECT_FILE={rule}",
+               f"ASAN_OPTIONS={os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0"]
+    mount = Mount(sandbox, there.node, "refused", wrapper=wrapper).launch()
+    wait_for(lambda: mount.is_mounted() or mount.process.poll() is not None, "the start")
+    assert not mount.is_mounted() and mount.wait() == 1
+    assert "this kernel does not raise a file's size" in mount.log()
+    rule.unlink()
+    mount.start()
 
 
 def test_without_a_cache_a_lock_covers_the_last_eight_open_files(sandbox, there, name):

@@ -52,7 +52,8 @@ def with_libtally(login, key, timeout_s):
 
 
 def login_at(node, proxy):
-    return Login(f"{proxy.url},{proxy.url.replace('127.0.0.1', 'localhost')}", node.key_file(), None)
+    urls = f"{proxy.url},{proxy.url.replace('127.0.0.1', 'localhost')}"
+    return Login(urls, node.key_file(), None)
 
 
 @pytest.mark.parametrize("write", [with_cli, with_python,
@@ -67,7 +68,8 @@ def test_clients(sandbox, shared_node, write):
             said = write(login_at(shared_node, proxy), key,
                          60 if "pass" in fates.steps else TIMEOUT_S)
             stored = api.request("GET", f"get?key={key}").json.get("data")
-        is_right = said in fates.allowed() and (said == "unknown" or (said == "done") == (stored == "new"))
+        is_true = said == "unknown" or (said == "done") == (stored == "new")
+        is_right = said in fates.allowed() and is_true
         return not is_right and f"{fates}: {said}, with {stored!r} stored"
 
     shared_node.key_file()
@@ -110,7 +112,8 @@ def test_a_restarted_worker_remains_in_doubt(sandbox, shared_node):
     mount = Mount(sandbox, shared_node, "mount", url=proxy.url).start()
     proxy.expect("fs/mkdir", ["cut", "ENOQUORUM"])
     with ThreadPoolExecutor() as pool:
-        result = pool.submit(run, "mkdir", mount.path / "keys/resent", status=1, env={"LC_ALL": "C"})
+        result = pool.submit(run, "mkdir", mount.path / "keys/resent", status=1,
+                             env={"LC_ALL": "C"})
         wait_for(lambda: shared_node.api.request("GET", "fs/stat?path=resent").status == 200)
         mount.crash_worker()
         proxy.expect("fs/mkdir", ["EFULL"])

@@ -5,6 +5,7 @@ import re
 import shutil
 
 import pytest
+
 from tallytest import RAW, Node, run
 
 pytestmark = pytest.mark.root
@@ -26,10 +27,12 @@ def node(module_sandbox):
 @pytest.fixture(scope="module")
 def source(module_sandbox):
     top = module_sandbox.dir / "source"
-    for name in [*FILES, "sub/deep/file", "was-file/file", "setgid/file", "was-dir", "implicit/file"]:
+    for name in [*FILES, "sub/deep/file", "was-file/file", "setgid/file", "was-dir",
+                 "implicit/file"]:
         module_sandbox.write(f"source/{name}", "new", 0o664 if name == "unwritable" else 0o660)
     (top / "link").symlink_to("new")
-    run("sh", "-ec", f"chown -hR {USER}:{USER} .; find . -type d | xargs chmod 775; chmod g+s setgid",
+    run("sh", "-ec",
+        f"chown -hR {USER}:{USER} .; find . -type d | xargs chmod 775; chmod g+s setgid",
         cwd=top)
     return top
 
@@ -86,7 +89,8 @@ def test_the_preview_is_the_outcome(sandbox, node, source, space, caller, below,
 
     expected = {}
     for change in apply("--dry-run"):
-        shown = dict(re.findall(r"^(?:new|added) (owner|mode) (\S+)", change["patch"], re.M))
+        shown = dict(re.findall(r"^(?:new|added) (owner|mode) (\S+)", change["patch"],
+                                re.MULTILINE))
         if "mode" in shown:
             shown["mode"] = int(shown["mode"], 8)
         expected[change["key"]] = (attributes(change["key"]) or {}) | shown

@@ -55,15 +55,11 @@ def test_no_header_makes_an_anonymous_client_root(sandbox):
     anonymous.post("fs/setattr?path=mine&uid=0", fails=403)
 
 
-@pytest.mark.parametrize("name", ["Key-Holder", "Owner", "User"])
+@pytest.mark.parametrize("name", ["Job-Fence", "Key-Holder", "Owner", "User"])
 def test_a_header_without_its_prefix_is_not_ignored(api, name):
     result = api.post("set", {"key": "a", "value": "1"}, fails=400, **{f"Tally-{name}": "7"})
     assert "upgrade this client" in result["error"]
     api.get("get?key=a", fails=404)
-
-
-def test_the_job_fence_of_an_older_mount_applies(api):
-    api.post("set", {"key": "a", "value": "1"}, fails="ESESSION", Tally_Job_Fence=7)
 
 
 @pytest.mark.root

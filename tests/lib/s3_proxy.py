@@ -22,6 +22,7 @@ import pathlib
 import re
 import sys
 import threading
+import urllib.parse
 
 PORT, SERVER_PORT, DIRECTORY = int(sys.argv[1]), int(sys.argv[2]), pathlib.Path(sys.argv[3])
 ROLES = "/latest/meta-data/iam/security-credentials/"
@@ -38,6 +39,13 @@ def page(token):
                      "</NextContinuationToken></ListBucketResult>").encode()
 
 
+def same_object(target):
+    """Return a page with a new token, but always with the same object."""
+    prefix = urllib.parse.parse_qs(target)["prefix"][0]
+    entry = f"<Contents><Key>{prefix}a</Key><Size>0</Size></Contents>".encode()
+    return 200, {}, page(next(numbers))[2].replace(b"<IsTruncated>", entry + b"<IsTruncated>")
+
+
 # Responses that replace the server's; the request does not reach it.
 RESPONSES = {
     "slow-down": lambda: error(503, "SlowDown"),
@@ -47,12 +55,13 @@ RESPONSES = {
     "request-timeout": lambda: error(400, "RequestTimeout"),
     "conflict": lambda: error(409, "ConditionalRequestConflict"),
     "error-in-200": lambda: error(200, "InternalError"),
+    "no-bucket": lambda: error(404, "NoSuchBucket"),
     "expired": lambda: error(400, "ExpiredToken"),
     "not-implemented": lambda: error(501, "NotImplemented"),
     "web-page": lambda: (200, {}, b"<html><body>Welcome</body></html>"),
     "no-token": lambda: page(""),
     "cyclic-tokens": lambda: page(next(numbers) % 3),
-    "endless-tokens": lambda: page(next(numbers)),
+    "empty-pages": lambda: page(f"empty{next(numbers)}"),
 }
 
 
@@ -145,6 +154,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if fault == "hang":
             self.rfile.read()
             return
+        if fault == "same-object":
+            response = same_object(self.path)
+        elif fault.startswith("virtual-only:") and ".s3.test" not in self.headers["Host"]:
+            response = error(403, fault.partition(":")[2])
+        elif fault == "empty-pages" and not (DIRECTORY / "fault").read_text():
+            response = 200, {}, same_object(self.path)[2].replace(b">true<", b">false<")
         response = response or (RESPONSES[fault]() if fault in RESPONSES else self.forward(body))
         status, headers, body = EDITS[fault](*response) if fault in EDITS else response
         if fault != "cut-without-length":

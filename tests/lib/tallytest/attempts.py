@@ -88,7 +88,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         headers = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items()
                           if name.lower() != "connection")
         with socket.create_connection(self.server.target.split(":")) as node:
-            node.sendall(f"{self.requestline}\r\nConnection: close\r\n{headers}\r\n".encode() + body)
+            head = f"{self.requestline}\r\nConnection: close\r\n{headers}\r\n"
+            node.sendall(head.encode() + body)
             with contextlib.suppress(ConnectionError):
                 yield from iter(lambda: node.recv(1 << 16), b"")
 

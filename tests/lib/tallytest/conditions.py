@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """The conditions that generated tests draw; see "Conditions" in doc/dev/TESTING.md."""
 import os
+import sys
 
 from .mount import CHUNK, VALUE_MAX
-from .process import require, run
+from .process import SOURCE, require, run
 from .wait import wait_for
 
 # Root and a user on the socket; over TLS an ordinary API key, one with an owner, and another
@@ -55,6 +56,16 @@ def start_s3(sandbox):
                              "-u", "test-user:test-secret", f"http://{address}/tally",
                              env=env, status=None).status, "the bucket")
     return env
+
+
+def start_s3_proxy(sandbox, env):
+    """Put s3_proxy.py in front of the server of `env`, and return the environment that selects it.
+    The sandbox's file "fault" makes it misbehave."""
+    port = sandbox.free_port()
+    sandbox.spawn(sys.executable, SOURCE / "tests/lib/s3_proxy.py", port,
+                  env["AWS_ENDPOINT_URL"].rpartition(":")[2], sandbox.dir, log="proxy")
+    wait_for(lambda: run("ss", "-Htln", f"sport = :{port}").out, "the proxy")
+    return env | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}
 
 
 def node_environment(sandbox, store, forced_waits):
