@@ -287,7 +287,8 @@ def test_following_the_alarm_spares_the_archive_if_there_is_space(sandbox, delet
 
     def wait_until_archived():
         revision = node.api.get("/status")["revision"]
-        wait_for(lambda: archive()["state"] == "ok" and archive()["archived_revision"] >= revision)
+        wait_for(lambda: archive()["state"] == "ok" and archive()["archived_revision"] >= revision,
+                 "the archive")
 
     disk = small_disk(sandbox, sandbox.dir / "disk", 500)
     node = Node(sandbox, env={"TALLY_ARCHIVE_ENABLED": "yes", "TALLY_BACKUP_DIR": disk / "backups",
@@ -303,13 +304,15 @@ def test_following_the_alarm_spares_the_archive_if_there_is_space(sandbox, delet
     node.tally("delete", "-r", f"/blobs/{path}", "--yes")
     node.tally("history", "purge", path, "--yes")
     node.tally("gc")
-    wait_for(lambda: not advice(node))
-    if deleted == "last":  # a full disk takes precedence
-        wait_for(lambda: node.metric("tally_archive_gaps_total"))
-        return
+    wait_for(lambda: not advice(node), "free space")
     wait_until_archived()
-    run("tally", "restore", "--from", disk / "backups", revision, "-D", sandbox.dir / "restored")
-    assert node.metric("tally_archive_gaps_total") == 0
+    # If only the last dump is deleted, the full disk takes precedence. Even so, the archive can
+    # copy the dump's last chunks into the space of its first ones, if it overtakes the collection.
+    holes = node.metric("tally_archive_gaps_total")
+    assert holes == 0 or deleted == "last"
+    restore = run("tally", "restore", "--from", disk / "backups", revision,
+                  "-D", sandbox.dir / "restored", status=None)
+    assert (restore.status == 0) == (holes == 0), restore.err
 
 
 @pytest.mark.usefixtures("cluster")  # for its mount namespace
