@@ -768,16 +768,14 @@ static bool is_misnamed(const struct inode *n)
 
 static void refuse(struct inode_table *t, struct inode *n)
 {
-	const tally_msec until_ms = tally_clock_mono_ms() + NEXT_REQUEST_MS;
-
 	/* The call may have used this name, and will then look it up again. */
 	if (n && n->extra_contended_ms)
-		*n->extra_contended_ms = until_ms;
+		*n->extra_contended_ms =
+		    tally_clock_mono_ms() + NEXT_REQUEST_MS;
 	for (; n && !n->row; n = n->parent) {
-		if (!n->is_detached)
-			continue;
-		*contended_ms(t, n->name) = until_ms;
-		if (n->lookup == LOOKUP_CACHED) {
+		if (n->is_detached || n->kind != TALLY_KIND_DIR)
+			inode_contend(t, n->name);
+		if (n->is_detached && n->lookup == LOOKUP_CACHED) {
 			n->lookup = LOOKUP_REFUSED;
 			n->correction = ++t->corrections;
 		}
@@ -952,6 +950,11 @@ bool inode_is_detached(struct inode_table *t, const struct inode *n)
 	is_detached = n->is_detached;
 	table_unlock(t);
 	return is_detached;
+}
+
+void inode_contend(struct inode_table *t, const char *name)
+{
+	*contended_ms(t, name) = tally_clock_mono_ms() + NEXT_REQUEST_MS;
 }
 
 bool inode_is_contended(struct inode_table *t, const char *name)

@@ -390,8 +390,8 @@ bool inode_forget_extra(struct inode_table *t, struct inode *n);
  * last looked up, and that lookup was neither confirmed nor refused. */
 bool inode_is_misnamed(struct inode_table *t, const struct inode *n);
 /* Record that a request for n is refused. The names that it and the directories
- * above it have lost become contended for a while, as does its latest extra
- * name. */
+ * above it have lost become contended for a while, as do a file's present name
+ * and its latest extra name. */
 void inode_refuse(struct inode_table *t, struct inode *n);
 /* Return the number of corrections so far. One occurs when an inode ceases to
  * be misnamed, because a request is refused or a lookup finds its new path. */
@@ -400,6 +400,8 @@ uint64_t inode_corrections(const struct inode_table *t);
  * after inode_corrections() had returned "since". */
 bool inode_was_corrected(
     struct inode_table *t, const struct inode *n, uint64_t since);
+/* Have the lookups of a name confirmed for a while, in any directory. */
+void inode_contend(struct inode_table *t, const char *name);
 bool inode_is_contended(struct inode_table *t, const char *name);
 /* Return true if a system call may still rely on a confirmed lookup of n. */
 bool inode_is_reserved(const struct inode *n);

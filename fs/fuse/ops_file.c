@@ -236,6 +236,8 @@ static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
 	if (err)
 		return err;
 	err = create_or_open(o, dir, name, &m, rq, &n);
+	if (err == TALLY_ESTALE) /* the second attempt may find a file */
+		inode_contend(o->fs->inodes, name);
 	if (!err && (err = ops_entry(o, n, out)))
 		abandon(o, rq->handle);
 	inode_put(o->fs->inodes, n);

@@ -93,6 +93,8 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		err = dir->ops->lookup(o.fs, &o.c, dir, name, &n);
 	o.c.by_number = true; /* as lookups always are */
 	(void)ops_must_repeat(&o, &err);
+	if (err == TALLY_ESTALE)
+		inode_contend(o.fs->inodes, name);
 	if (!err && n->ops->choose_view)
 		o.c.view = n->ops->choose_view(n);
 	reply_entry(&o, n, NULL, name, err);

@@ -637,7 +637,10 @@ static void publish_stored(struct fs *fs, struct inode *n,
 {
 	struct shared_buf *old = entry_newest_known(fs, n, 0), *new = NULL;
 
-	if (is_worth_copying(n, attr) && can_patch(old, ch, attr))
+	/* A lookup may have fetched that version already, for an open. */
+	if (old && attr_is_same_version(&old->attr, attr))
+		new = shared_buf_ref(old);
+	else if (is_worth_copying(n, attr) && can_patch(old, ch, attr))
 		new = patch(old, ch, attr);
 	content_cache_put(fs->content, n, new);
 	publish(n, ch, new);

@@ -3,6 +3,7 @@
 import errno
 import os
 import tempfile
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -81,15 +82,20 @@ def test_other_name_of_a_hard_link_is_gone(top, move):
 
 
 def test_unlink_by_one_route_is_local_for_writers_by_the_other(top, move):
-    """The removal of an open blob by another host would make its close fail."""
-    def write_and_unlink(directory):
-        for _ in range(40):
-            put(f"{directory}/file", b"x", APPEND)
-            assert outcome(os.unlink, f"{directory}/file") in (None, "ENOENT")
+    """The removal of an open blob by another host would make its close fail. The first open by
+    the old route is refused, and the kernel's only repetition then races with the removals."""
+    def write_and_unlink(path):
+        for _ in range(3):
+            put(path, b"x", APPEND)
+            assert outcome(os.unlink, path) in (None, "ENOENT")
 
-    move("a/b", "b")
     with ThreadPoolExecutor(4) as pool:
-        list(pool.map(write_and_unlink, [".", f"{top}/b"] * 2))
+        for n in range(30):
+            name = uuid.uuid4().hex  # not yet contended
+            os.mkdir(f"{top}/a/{n}")
+            os.chdir(f"{top}/a/{n}")
+            move(f"a/{n}", n)
+            list(pool.map(write_and_unlink, [name, f"{top}/{n}/{name}"] * 2))
 
 
 @pytest.mark.parametrize("space", ["keys", "cache", "blobs"])

@@ -141,13 +141,14 @@ START_TEST(an_outdated_lookup_is_refused_once)
 
 	table_begin();
 	d = directory(keys, "d", 5);
-	f = file(d, "f", 6);
+	f = file(directory(d, "unmoved", 7), "f", 6);
 	ck_assert(!inode_is_misnamed(table, f));
 	ck_assert(inode_detach(table, d, 2));
 	ck_assert(inode_is_misnamed(table, f));
 	inode_refuse(table, f);
 	ck_assert(!inode_is_misnamed(table, f));
-	ck_assert(!inode_is_contended(table, "f"));
+	ck_assert(!inode_is_contended(table, "unmoved"));
+	ck_assert(inode_is_contended(table, "f"));
 	inode_record_lookup(table, d, "d", true);
 	ck_assert(!inode_is_misnamed(table, f));
 	inode_record_lookup(table, d, "other", false);
