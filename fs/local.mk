@@ -154,7 +154,7 @@ install-mount-helper:
 		rm -f mount.tallyfs mount.fuse.tallyfs && \
 		ln -s '$(bindir)/tallyfs' mount.tallyfs && ln -s mount.tallyfs mount.fuse.tallyfs; \
 	else \
-		echo 'warning: for fstab, root must link $(mounthelperdir)/mount.tallyfs to $(bindir)/tallyfs' >&2; \
+		echo 'warning: for fstab, root must link $(mounthelperdir)/mount.tallyfs and mount.fuse.tallyfs to $(bindir)/tallyfs' >&2; \
 	fi
 uninstall-hook:
 	rm -f '$(DESTDIR)$(mounthelperdir)'/mount.tallyfs '$(DESTDIR)$(mounthelperdir)'/mount.fuse.tallyfs
