@@ -90,7 +90,7 @@ def test_unlink_by_one_route_is_local_for_writers_by_the_other(top, move):
             assert outcome(os.unlink, path) in (None, "ENOENT")
 
     with ThreadPoolExecutor(4) as pool:
-        for n in range(30):
+        for n in range(60):
             name = uuid.uuid4().hex  # not yet contended
             os.mkdir(f"{top}/a/{n}")
             os.chdir(f"{top}/a/{n}")
