@@ -23,8 +23,6 @@ libfs_a_SOURCES = \
 	fs/blob/chunk_keepalive.h \
 	fs/blob/chunk_list.c \
 	fs/blob/chunk_list.h \
-	fs/blob/siblings.c \
-	fs/blob/siblings.h \
 	fs/blob/transfer.c \
 	fs/blob/transfer.h \
 	fs/core/attr_cache.c \
@@ -42,7 +40,10 @@ libfs_a_SOURCES = \
 	fs/core/inode.h \
 	fs/core/inode_hash.c \
 	fs/core/inode_hash.h \
-	fs/core/inode_io.c \
+	fs/core/file.c \
+	fs/core/file.h \
+	fs/core/truncation.c \
+	fs/core/truncation.h \
 	fs/core/invalidator.c \
 	fs/core/invalidator.h \
 	fs/core/kernel_attr.c \
@@ -73,8 +74,6 @@ libfs_a_SOURCES = \
 	fs/kv/entry.h \
 	fs/kv/prefetch.c \
 	fs/kv/prefetch.h \
-	fs/kv/truncation.c \
-	fs/kv/truncation.h \
 	fs/kv/value.c \
 	fs/kv/value.h \
 	fs/lock/held.c \

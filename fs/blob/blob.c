@@ -16,11 +16,11 @@
 #include "fs/blob/pages.h"
 #include "fs/blob/reader.h"
 #include "fs/blob/chunk_keepalive.h"
-#include "fs/blob/siblings.h"
 #include "fs/blob/transfer.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/kernel_attr.h"
 #include "fs/core/removals.h"
+#include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 #include "fs/supervisor/supervisor.h"
@@ -32,29 +32,55 @@ enum {
 	BUFFER_UNIT = 1024, /* divides the buffers of stdio, tar and gzip */
 };
 
+/* An inode can change its file, so these numbers are unique in the process. */
+static uint64_t next_generation(void)
+{
+	static _Atomic uint64_t last;
+
+	return ++last;
+}
+
 struct blob *blob_of(struct inode *n)
 {
 	struct blob *b;
 
 	inode_lock(n);
-	if (!n->data) {
-		b = n->data = tally_new(struct blob);
-		b->generation = 1;
+	if (!n->file->data) {
+		b = n->file->data = tally_new(struct blob);
+		b->generation = next_generation();
 	}
-	b = n->data;
+	b = n->file->data;
 	inode_unlock(n);
 	return b;
 }
 
-static void blob_free(struct inode *n)
+struct blob_inode *blob_inode_of(struct inode *n)
 {
-	struct blob *b = n->data;
+	struct blob_inode *cached;
 
-	if (!b)
-		return;
+	inode_lock(n);
+	if (!n->data)
+		n->data = tally_new(struct blob_inode);
+	cached = n->data;
+	inode_unlock(n);
+	return cached;
+}
+
+static void blob_free_inode(struct inode *n)
+{
+	struct blob_inode *cached = n->data;
+
+	if (cached)
+		pending_free(cached->pages.previous);
+	free(cached);
+}
+
+static void blob_free(void *data)
+{
+	struct blob *b = data;
+
 	shared_buf_unref(b->base);
 	pending_free(b->pending);
-	pending_free(b->pages.previous);
 	edits_reset(&b->edits);
 	free(b);
 }
@@ -64,7 +90,7 @@ unsigned blob_count_writers(struct inode *n)
 	unsigned count = 0;
 
 	inode_lock(n);
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		count += handle_is_writable(h);
 	}
@@ -77,10 +103,8 @@ unsigned blob_count_writers(struct inode *n)
 int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
     enum verify verify, struct shared_buf **out)
 {
-	struct shared_buf *base = blob_of(n)->base;
-	struct shared_buf *known =
-	    base && base->attr.ino == n->ino ? base : NULL;
-	int err = entry_read(fs, c, n, known, verify == VERIFY_QUORUM, out);
+	int err = entry_read(
+	    fs, c, n, blob_of(n)->base, verify == VERIFY_QUORUM, out);
 
 	if (err)
 		return err;
@@ -92,37 +116,47 @@ int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
+/* Return true if the reader h keeps b's base when another client replaces it
+ * with new. The file lock is held. */
+static bool keeps_base(
+    const struct handle *h, const struct blob *b, const struct shared_buf *new)
+{
+	/* Beside a writer, it could not have its old size. */
+	if (!h->inode->is_superseded || handle_find_writer(h->inode))
+		return false;
+	/* It has been reading the buffer, and cannot go back. */
+	if (b->is_dirty)
+		return false;
+	if (!h->is_outdated)
+		return true;
+	/* The only change was made after its lock had been granted. */
+	return new->attr.version == b->base->attr.version + 1 &&
+	       new->attr.revision > b->locked_revision;
+}
+
 void blob_set_base(
     struct inode *n, struct shared_buf *new, bool has_new_content)
 {
 	struct blob *b = blob_of(n);
 	struct shared_buf *old = b->base;
-	bool is_replaced, follows_lock;
+	const bool is_replaced =
+	    old && attr_generation(&old->attr) != attr_generation(&new->attr);
 
 	inode_lock(n);
-	is_replaced =
-	    n->is_superseded && old && !blob_is_followed(b, &new->attr);
-	/* The only change since old was made after the lock had
-	 * been granted. */
-	follows_lock = is_replaced &&
-		       new->attr.version == old->attr.version + 1 &&
-		       new->attr.revision > b->locked_revision;
-	/* Beside a writer, readers could not have their old size. */
-	is_replaced &= !handle_find_writer(n) && !b->is_ahead_of_base;
-	if (old && old->attr.revision != new->attr.revision)
-		b->is_ahead_of_base = false;
-	b->base = new;
-	b->generation += has_new_content;
-	handle_each(h, n)
+	tally_assert(n->file->io_busy);
+	handle_each_of_file(h, n)
 	{
 		if (handle_is_writable(h) || h->snapshot)
 			continue;
-		if (is_replaced && (!h->is_outdated || follows_lock))
+		if (is_replaced && keeps_base(h, b, new))
 			h->snapshot = shared_buf_ref(old);
 		else
 			h->record->resume_point = new->attr.revision;
 		h->is_outdated = false;
 	}
+	b->base = new;
+	if (has_new_content)
+		b->generation = next_generation();
 	inode_unlock(n);
 	shared_buf_unref(old);
 }
@@ -155,6 +189,25 @@ static struct pending *pending_of_base(struct fs *fs, const struct blob *b)
 	return pending_new(fs->remote, &list);
 }
 
+static void shrink_sibling(struct inode *n, void *size)
+{
+	pages_limit_safe_size(n, &blob_inode_of(n)->pages, *(uint64_t *)size);
+}
+
+void blob_shrink(
+    struct fs *fs, struct inode *n, struct pending *old, uint64_t size)
+{
+	pages_shrink(n, &blob_inode_of(n)->pages, old, size);
+	inode_each_other(fs->inodes, n, shrink_sibling, &size);
+}
+
+/* Drop n's pages after a change that the kernel cannot detect. */
+static void drop_pages(struct inode *n, void *unused)
+{
+	(void)unused;
+	pages_drop(n, &blob_inode_of(n)->pages);
+}
+
 /* Make new, whose reference is taken over, the base of a blob
  * without changes. */
 static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
@@ -164,7 +217,6 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 	const bool looks_same = b->base &&
 				b->base->attr.size == new->attr.size &&
 				b->base->attr.mtime_ns == new->attr.mtime_ns;
-	bool is_in_place;
 
 	if (b->is_dirty) {
 		shared_buf_unref(new);
@@ -172,16 +224,13 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 	}
 	if (differs)
 		drop_pending(b);
-	is_in_place = b->base && (!n->is_superseded ||
-				     attr_generation(&new->attr) ==
-					 attr_generation(&b->base->attr));
-	if (is_in_place && new->attr.size < b->base->attr.size)
-		pages_shrink(n, &b->pages,
-		    b->is_ahead_of_base ? NULL : pending_of_base(fs, b),
-		    new->attr.size);
+	if (b->base && new->attr.size < b->base->attr.size)
+		blob_shrink(fs, n, pending_of_base(fs, b), new->attr.size);
 	blob_set_base(n, new, differs);
-	if (differs && looks_same && is_in_place) /* as by rsync --inplace */
-		pages_drop(n, &b->pages);
+	if (differs && looks_same) { /* as by rsync --inplace */
+		drop_pages(n, NULL);
+		inode_each_other(fs->inodes, n, drop_pages, NULL);
+	}
 }
 
 /* Like install(), for a version that was current after that many grants. */
@@ -221,35 +270,29 @@ void blob_set_dirty(struct inode *n, bool is_dirty)
 		b->size = pending_size(b->pending);
 		/* A new mtime makes the kernel drop its pages. */
 		b->mtime_ns = MAX(tally_clock_real_ns(), b->mtime_ns + 1);
-		b->generation++;
+		b->generation = next_generation();
 	}
 	inode_unlock(n);
 }
 
-/* Forget the O_TRUNC of each handle but "kept", which may be NULL. */
-static void clear_truncations(struct inode *n, const struct handle *kept)
+/* Record that the buffer has taken the place of all pending truncations. */
+static void settle_truncations(struct inode *n)
 {
 	inode_lock(n);
-	handle_each(h, n)
-	{
-		if (h != kept)
-			h->truncation = TRUNC_NONE;
-	}
+	truncation_settle(n, NULL, false);
 	inode_unlock(n);
 }
 
-static void end_edits(struct fs *fs, struct inode *n)
+static void end_edits(struct inode *n)
 {
 	struct blob *b = blob_of(n);
 
-	if (b->is_dirty)
-		siblings_end_edits(fs, n);
 	blob_set_dirty(n, false);
 	edits_reset(&b->edits);
 	b->is_replacement = false;
 	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
-	clear_truncations(n, NULL);
+	settle_truncations(n);
 }
 
 static void drop_changes(struct fs *fs, struct inode *n)
@@ -258,7 +301,7 @@ static void drop_changes(struct fs *fs, struct inode *n)
 
 	if (b->is_dirty)
 		blob_set_dirty(n, true); /* for the page cache */
-	end_edits(fs, n);
+	end_edits(n);
 	drop_pending(b);
 	entry_discard_batch(fs, n);
 }
@@ -295,7 +338,7 @@ static int fail_removed(struct caller *c)
 static void report_removal(struct fs *fs, struct caller *c, struct inode *n)
 {
 	inode_lock(n);
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		if (h->data && handle_is_writable(h))
 			((struct blob_file *)h->data)->has_lost = true;
@@ -355,7 +398,7 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 	int err = b->is_dirty && !n->is_removed ? commit_pending(fs, c, n) : 0;
 
 	if (b->is_dirty && n->is_removed && !n->is_obsolete &&
-	    (n->opens || siblings_are_open(fs, n))) {
+	    file_count_opens(n)) {
 		keep_removed(fs, c, n, b);
 		return 0;
 	}
@@ -368,9 +411,8 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return b->is_in_doubt && err != TALLY_EINTR ? TALLY_EUNKNOWN
 							    : err;
 	if (b->is_dirty) {
-		end_edits(fs, n);
+		end_edits(n);
 		(void)kernel_attr_recall(fs, n);
-		siblings_after_commit(fs, n, b->base->attr.revision);
 	}
 	return entry_commit_batch(fs, c, n);
 }
@@ -386,15 +428,13 @@ static int settle(struct fs *fs, struct caller *c, struct handle *h)
 
 static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
 {
-	const int first =
-	    writeback_sync_siblings(fs, c, h->inode, writeback_settle);
 	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 
 	if (err)
 		return err;
 	err = settle(fs, c, h);
 	inode_end_io(h->inode);
-	return err ? err : first;
+	return err;
 }
 
 static int blob_check_complete(struct fs *fs, struct caller *c, struct inode *n)
@@ -566,8 +606,8 @@ static void blob_refuse(struct fs *fs, struct handle *h, int err)
 		return;
 	/* As in keys/, a refused first write cancels only its own O_TRUNC. */
 	inode_lock(n);
-	h->truncation = TRUNC_NONE;
-	is_wanted = handle_has_truncation(n);
+	truncation_refuse(fs, n, h, err);
+	is_wanted = truncation_is_pending(n);
 	inode_unlock(n);
 	if (!is_wanted)
 		writeback_discard(fs, n, err);
@@ -639,6 +679,7 @@ static int blob_write(
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
+	struct pages *pages = &blob_inode_of(n)->pages;
 	uint64_t size;
 	bool may_grow, is_alone;
 	int err;
@@ -646,7 +687,6 @@ static int blob_write(
 	/* An earlier worker has stored it, and ended before it could reply. */
 	if (w->appends && c->request && c->request == h->record->last_append)
 		return 0;
-	siblings_commit(fs, c, n);
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
@@ -657,11 +697,11 @@ static int blob_write(
 		b->is_replacement = false;
 	may_grow = !err && !w->is_mapping; /* the kernel serializes these */
 	if (may_grow)
-		pages_begin_write(n, &b->pages, pending_size(b->pending));
+		pages_begin_write(n, pages, pending_size(b->pending));
 	if (!err)
 		err = write_renewing(fs, c, n, w);
-	if (!err && h->truncation) /* this replacement supersedes the others */
-		clear_truncations(n, h);
+	if (!err)
+		settle_truncations(n);
 	size = may_grow ? pending_size(b->pending) : 0;
 	if (!err)
 		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
@@ -671,9 +711,7 @@ static int blob_write(
 		err = finish_write(fs, c, h, w, is_alone);
 	inode_end_io(n);
 	if (may_grow)
-		pages_end_write(n, &b->pages, size);
-	if (!err) /* one of them may have been written at the same time */
-		siblings_commit(fs, c, n);
+		pages_end_write(n, pages, size);
 	return err;
 }
 
@@ -687,14 +725,13 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 		err = writeback_add(fs, c, n);
 	if (err)
 		return err;
-	pages_shrink(
-	    n, &b->pages, b->pending ? b->pending : pending_of_base(fs, b), 0);
+	blob_shrink(fs, n, b->pending ? b->pending : pending_of_base(fs, b), 0);
 	b->pending = pending_new(fs->remote, &(struct blob_list){0});
 	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
 	if (!has_only_truncation(b)) /* earlier replacements lose their data */
-		clear_truncations(n, NULL);
+		settle_truncations(n);
 	b->is_replacement = true;
 	edits_truncate(&b->edits, 0);
 	blob_set_dirty(n, true);
@@ -717,7 +754,7 @@ static int blob_truncate(
 	if (!err && n->is_removed && !was_removed)
 		err = TALLY_ESTALE; /* the caller may have meant the name */
 	if (!err && size < pending_size(b->pending))
-		pages_shrink(n, &b->pages, pending_of_base(fs, b), size);
+		blob_shrink(fs, n, pending_of_base(fs, b), size);
 	if (!err)
 		err = pending_resize(b->pending, c, size);
 	if (!err) {
@@ -738,11 +775,11 @@ static int blob_truncate(
 
 /* --- reading */
 
-/* Return true if the attributes of an open blob show a newer version than its
- * base. n->lock is held. */
+/* Return true if the attributes of a blob in use show a newer version than its
+ * base. The file lock is held. */
 static bool has_outdated_base(const struct inode *n, const struct blob *b)
 {
-	if (!n->opens || !b->base)
+	if ((!n->opens && !b->is_dirty) || !b->base)
 		return false;
 	return b->base->attr.revision < n->attr.last.revision;
 }
@@ -782,20 +819,22 @@ static void try_update_base(
 int blob_update(
     struct fs *fs, struct caller *c, struct inode *n, bool compares_attr)
 {
-	struct blob *b = blob_of(n);
+	const struct blob *b;
 	bool is_locked, is_outdated;
 	int err;
 
 	inode_lock(n);
-	is_outdated = compares_attr && has_outdated_base(n, b);
-	is_locked = b->base && n->opens && b->grants != fs->grants;
+	b = n->file->data;
+	is_outdated = b && compares_attr && has_outdated_base(n, b);
+	is_locked = b && b->base && (n->opens || b->is_dirty) &&
+		    b->grants != fs->grants;
 	inode_unlock(n);
 	if ((!is_locked && !is_outdated) || n->is_removed)
 		return 0;
 	err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 	if (err)
 		return err;
-	if (!b->is_dirty)
+	if (!blob_of(n)->is_dirty)
 		err = load_if_changed(fs, c, n);
 	else if (is_locked)
 		err = commit_update_base(fs, c, n);
@@ -819,13 +858,6 @@ static void blob_refresh(struct fs *fs, struct caller *c, struct handle *locked)
 	entry_revalidate(fs, c, locked->inode);
 }
 
-static int blob_setattr(struct fs *fs, struct caller *c, struct inode *n,
-    const struct remote_setattr *s)
-{
-	siblings_commit(fs, c, n);
-	return entry_setattr(fs, c, n, s);
-}
-
 /* --- opening and closing */
 
 /* A truncation without data waits for the last close of its handle. */
@@ -836,7 +868,7 @@ static int commit_on_close(
 
 	entry_end_batching(n);
 	if (has_only_truncation(blob_of(n)) && !entry_has_batch(n) &&
-	    (!h->truncation || !is_release))
+	    (!handle_is_truncating(h) || !is_release))
 		return 0;
 	/* An O_TRUNC without a write is a truncation, which followers see. */
 	if (has_only_truncation(blob_of(n)) && !blob_of(n)->commit_id[0])
@@ -844,16 +876,9 @@ static int commit_on_close(
 	return settle(fs, c, h);
 }
 
-static int flush_sibling(struct fs *fs, struct caller *c, struct inode *n)
-{
-	return has_only_truncation(blob_of(n)) ? 0 : writeback_settle(fs, c, n);
-}
-
 static int blob_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
-	const int first =
-	    writeback_sync_siblings(fs, c, h->inode, flush_sibling);
 	struct blob_file *f = h->data;
 	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 
@@ -864,7 +889,7 @@ static int blob_flush(
 	f->busy_until_ms = 0;
 	err = commit_on_close(fs, c, h, false);
 	inode_end_io(h->inode);
-	return err ? err : first;
+	return err;
 }
 
 /* close(2) does not wait for a release, so the buffer may be the next writer's.
@@ -882,10 +907,11 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
+	struct pages *pages = &blob_inode_of(n)->pages;
 	int err;
 
-	if (b->pages.previous_ms && n->opens == 1 && !inode_begin_io(c, n)) {
-		pages_shrink(n, &b->pages, NULL, UINT64_MAX);
+	if (pages->previous_ms && n->opens == 1 && !inode_begin_io(c, n)) {
+		pages_shrink(n, pages, NULL, UINT64_MAX);
 		inode_end_io(n);
 	}
 	if (!handle_is_writable(h) && !n->is_removed)
@@ -896,7 +922,7 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 	if (is_due_at_release(h))
 		err = commit_on_close(fs, c, h, true);
 	if (n->is_removed
-		? n->opens == 1 && !siblings_are_open(fs, n)
+		? file_count_opens(n) == 1
 		: blob_count_writers(n) == 1 && (err || !b->is_dirty)) {
 		blob_discard(fs, n);
 		writeback_remove(fs, n);
@@ -917,7 +943,7 @@ static struct shared_buf *list_of_handle(struct handle *h)
 	return list;
 }
 
-static void blob_free_file(struct handle *h)
+static void blob_free_handle(struct handle *h)
 {
 	struct blob_file *f = h->data;
 
@@ -933,7 +959,7 @@ static const struct file_ops blob_file_ops = {
     .flush = blob_flush,
     .fsync = blob_fsync,
     .release = blob_release,
-    .free = blob_free_file,
+    .free = blob_free_handle,
 };
 
 /* Give the reader h the old generation. kept is its chunk list, or NULL. */
@@ -950,14 +976,15 @@ static int open_removed(struct fs *fs, const struct caller *c, struct inode *n,
     const struct blob *b, struct shared_buf *kept)
 {
 	/* The base must not change under other handles. */
-	if (kept && (!n->opens || !b->base)) {
+	if (kept && (!file_count_opens(n) || !b->base)) {
 		install(fs, n, shared_buf_ref(kept));
 		return 0;
 	}
 	/* The caller may have meant the name, which can have a new file. */
 	if (!c->by_number)
 		return TALLY_ESTALE;
-	return n->opens && b->base && !n->is_obsolete ? 0 : TALLY_ESTALE;
+	return (n->opens || kept) && b->base && !n->is_obsolete ? 0
+								: TALLY_ESTALE;
 }
 
 /* Open a stale inode with the version that the kernel's lookup found. */
@@ -990,9 +1017,10 @@ static int load_named(
     struct fs *fs, struct caller *c, struct inode *n, struct reader *reader)
 {
 	struct blob *b = blob_of(n);
+	struct blob_inode *cached = blob_inode_of(n);
 	const uint64_t grants = fs->grants;
 	const bool may_be_cached =
-	    fs->cache[n->space] && b->opened_generation == b->generation;
+	    fs->cache[n->space] && cached->opened_generation == b->generation;
 	struct shared_buf *new = NULL;
 	struct tally_buf head = {0};
 	struct blob_list list;
@@ -1009,7 +1037,7 @@ static int load_named(
 	list = chunk_list_of(new);
 	reader_set_head(reader, &list, &head);
 	install_current(fs, n, new, grants);
-	b->opened_generation = b->generation;
+	cached->opened_generation = b->generation;
 	return 0;
 }
 
@@ -1060,9 +1088,13 @@ static int open_version(
 		err = open_stale(fs, c, h);
 	if (!err)
 		err = entry_finish_open(fs, c, h);
-	if (!err && (h->flags & O_TRUNC) && handle_is_writable(h)) {
-		err = begin_replacement(fs, c, n);
-		h->truncation = TRUNC_PENDING;
+	if (err || !(h->flags & O_TRUNC) || !handle_is_writable(h))
+		return err;
+	err = begin_replacement(fs, c, n);
+	if (!err) {
+		inode_lock(n);
+		truncation_begin(h);
+		inode_unlock(n);
 	}
 	return err;
 }
@@ -1070,18 +1102,18 @@ static int open_version(
 static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
-	struct blob *b = blob_of(n);
+	struct blob_inode *cached = blob_inode_of(n);
+	struct blob *b;
 	struct blob_file *f;
 	struct reader *reader;
 	int err = entry_open(fs, c, h);
 
-	if (!err && (h->flags & O_TRUNC) && handle_is_writable(h))
-		siblings_before_overwrite(fs, c, n);
 	if (!err)
 		err = inode_begin_io_or(c, n,
 		    handle_is_writable(h) ? TALLY_ENOQUORUM : TALLY_EAGAIN);
 	if (err)
 		return err;
+	b = blob_of(n);
 	reader = reader_new(fs->remote);
 	err = open_version(fs, c, h, reader);
 	if (err) {
@@ -1097,7 +1129,7 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		h->uses_pages = fs->cache[n->space] && !handle_is_writable(h);
 		inode_unlock(n);
 		h->keeps_pages =
-		    b->paged_generation == b->generation && !h->snapshot;
+		    cached->paged_generation == b->generation && !h->snapshot;
 		if (handle_is_writable(h))
 			h->record->resume_point = 0;
 		else if (h->snapshot)
@@ -1109,7 +1141,7 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	}
 	inode_end_io(n);
 	if (!err && (h->flags & O_TRUNC))
-		pages_wait(c, n, &b->pages);
+		pages_wait(c, n, &cached->pages);
 	if (!err && !h->keeps_pages)
 		(void)kernel_attr_recall(fs, n); /* the size may be outdated */
 	return err;
@@ -1117,12 +1149,13 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 
 const struct inode_ops blob_ops = {
     .getattr = blob_getattr,
-    .setattr = blob_setattr,
+    .setattr = entry_setattr,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .open = blob_open,
     .rebind = entry_rebind,
-    .free = blob_free,
+    .free = blob_free_inode,
+    .free_file = blob_free,
     .keep_content = blob_keep_content,
     .truncate = blob_truncate,
     .commit = blob_commit,

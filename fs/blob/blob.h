@@ -2,7 +2,7 @@
  *
  * Regular files in blobs/, which have close-to-open consistency.
  *
- * All handles of an inode share one committed version and one pending upload,
+ * All handles of a file share one committed version and one pending upload,
  * so writes are visible at once on this mount. The pending upload is committed
  * on every close of a writable descriptor, on fsync, on unlock and by the
  * writeback timer. A commit is a compare-and-swap on the blob's revision; after

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The state of a blob's inode.
+ * The state of a blob, of its inodes and of its handles.
  */
 #ifndef TALLY_FS_BLOB_BLOB_PRIV_H
 #define TALLY_FS_BLOB_BLOB_PRIV_H
@@ -13,34 +13,23 @@
 /* What a request for the chunk list also verifies. */
 enum verify { VERIFY_NOTHING, VERIFY_QUORUM };
 
-/* inode.data, from the first open or truncation. */
+/* file.data, from the first open or truncation. */
 struct blob {
-	/* Changed with both the I/O lock and inode.lock held. */
+	/* Changed with both the I/O lock and the file lock held. */
 	struct shared_buf *base; /* the chunk list that reads and edits use */
 	bool is_dirty;
 	uint64_t size; /* of the pending upload, if is_dirty */
 	int64_t mtime_ns;
-	uint64_t generation;      /* incremented when the content changes */
+	uint64_t generation;      /* identifies the content in this process */
 	uint64_t locked_revision; /* of the last lock on this file */
 	uint64_t grants;          /* fs->grants when base was loaded */
-
-	/* The attr_generation() that an overwrite through a sibling creates.
-	 * Protected by inode.lock. */
-	uint64_t own_generation;
-	/* A sibling's buffer has been read since base was loaded, so readers
-	 * cannot go back to base. */
-	atomic_bool is_ahead_of_base;
-
-	struct pages pages;
-	_Atomic uint64_t paged_generation; /* content of the page cache */
 
 	/* Protected by the I/O lock. */
 	struct pending *pending; /* equals base unless is_dirty; may be NULL */
 	struct edits edits;
-	uint64_t opened_generation; /* at the last load_named() */
-	tally_msec created_ms;      /* with O_EXCL; 0 after the first check */
-	bool is_checked;   /* a quorum was seen since the last commit ... */
-	uint64_t size_max; /* ... and the quota allowed this size */
+	tally_msec created_ms; /* with O_EXCL; 0 after the first check */
+	bool is_checked;       /* a quorum was seen since the last commit ... */
+	uint64_t size_max;     /* ... and the quota allowed this size */
 	bool is_at_churn_limit; /* ... or no growth at all */
 	bool has_failed;
 	bool is_owed; /* the edits were accepted before a removal was known */
@@ -49,6 +38,13 @@ struct blob {
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 	tally_msec sent_ms;            /* its first attempt */
 	struct tally_attempts attempts;
+};
+
+/* inode.data: what the kernel has cached of one inode. */
+struct blob_inode {
+	struct pages pages;
+	_Atomic uint64_t paged_generation; /* content of the page cache */
+	uint64_t opened_generation; /* at the last load_named(); I/O lock */
 };
 
 /* handle.data */
@@ -63,21 +59,14 @@ struct blob_file {
 	tally_msec busy_until_ms; /* short writes are buffered until then */
 };
 
-/* Return true if no replacement from elsewhere lies between b's base and this
- * version. inode.lock is held. */
-static inline bool blob_is_followed(
-    const struct blob *b, const struct tally_attr *version)
-{
-	const uint64_t generation = attr_generation(version);
-
-	return generation == attr_generation(&b->base->attr) ||
-	       generation == b->own_generation;
-}
-
 /* --- blob.c, getattr.c and read.c; these take the locks that they need */
 
-/* Return the state of n, creating it if necessary. */
+/* Return the state of n's file, creating it if necessary. The caller has the
+ * I/O lock or a handle (core/file.h). */
 struct blob *blob_of(struct inode *n);
+/* Return that of n itself, likewise, but without a condition. */
+struct blob_inode *blob_inode_of(struct inode *n);
+/* Count the writers of all inodes of n's file. */
 unsigned blob_count_writers(struct inode *n);
 /* Load a newer version if a lock demands it, or if compares_attr and the
  * attributes show one. A lock on any file can protect this one. */
@@ -98,6 +87,9 @@ int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
 /* Make new the base, taking over the reference to it. */
 void blob_set_base(
     struct inode *n, struct shared_buf *new, bool has_new_content);
+/* Call pages_shrink() for n with old, and for its siblings. */
+void blob_shrink(
+    struct fs *fs, struct inode *n, struct pending *old, uint64_t size);
 /* Likewise with a copy of list. Fails with TALLY_ENOMEM. */
 int blob_set_base_to_list(struct inode *n, const struct blob_list *list,
     const struct tally_attr *attr);

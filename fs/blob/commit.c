@@ -40,7 +40,7 @@ int commit_rebase(struct fs *fs, struct caller *c, struct inode *n)
 			return err;
 		}
 		if (pending_size(d) < pending_size(b->pending))
-			pages_shrink(n, &b->pages, b->pending, pending_size(d));
+			blob_shrink(fs, n, b->pending, pending_size(d));
 		else
 			pending_free(b->pending);
 		b->pending = d;

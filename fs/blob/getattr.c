@@ -7,7 +7,6 @@
 #include <sys/param.h>
 
 #include "fs/blob/chunk_list.h"
-#include "fs/blob/siblings.h"
 #include "fs/core/attr_cache.h"
 #include "fs/kv/entry.h"
 #include "fs/util/invalidation_map.h"
@@ -16,58 +15,33 @@ enum { ATTR_MS = 1000 }; /* how long the kernel caches attributes */
 
 static int show_growth(struct caller *c, struct inode *n)
 {
-	struct blob *b = blob_of(n);
+	const struct blob *b;
 	int err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 
 	if (err)
 		return err;
-	pages_grow(
-	    n, &b->pages, b->is_dirty ? b->size : chunk_list_of(b->base).size);
+	b = blob_of(n);
+	if (b->base)
+		pages_grow(n, &blob_inode_of(n)->pages,
+		    b->is_dirty ? b->size : chunk_list_of(b->base).size);
 	inode_end_io(n);
 	return 0;
 }
 
-/* Give attr the size and times of the content that reads return. n->lock is
- * held. */
-static void describe_content(
-    const struct inode *n, struct blob *b, struct tally_attr *attr)
+/* Give attr the size and times of the content that reads return. The file lock
+ * is held. */
+static void describe_content(const struct inode *n, const struct blob *b,
+    const struct pages *pages, struct tally_attr *attr)
 {
-	attr->size =
-	    pages_limit(&b->pages, b->is_dirty ? b->size : b->base->attr.size);
+	attr->size = b->is_dirty ? b->size : b->base->attr.size;
+	if (pages)
+		attr->size = pages_limit(pages, attr->size);
 	/* A time that the user has set takes precedence. */
-	if (!(n->batch.changes.set & REMOTE_SET_MTIME))
+	if (!(n->file->batch.changes.set & REMOTE_SET_MTIME))
 		attr->mtime_ns =
 		    b->is_dirty ? b->mtime_ns : b->base->attr.mtime_ns;
 	if (b->is_dirty)
 		attr->ctime_ns = MAX(attr->ctime_ns, b->mtime_ns);
-}
-
-/* Describe n by the buffer of its sibling, and end the read of that. */
-static int describe_sibling(struct fs *fs, struct caller *c, struct inode *n,
-    struct inode *sibling, struct inode_stat *out)
-{
-	const uint64_t size = blob_of(sibling)->size;
-	const int64_t mtime_ns = blob_of(sibling)->mtime_ns;
-	struct pages *pages = &blob_of(n)->pages;
-	struct tally_attr attr;
-	bool is_safe;
-	int err;
-
-	inode_lock(n);
-	is_safe = pages_admit(n, pages, size) || size <= n->kernel.size;
-	inode_unlock(n);
-	if (!is_safe)
-		pages_grow(n, pages, size);
-	siblings_end_read(fs, sibling);
-	pages_wait(c, n, pages);
-	err = entry_get_attr(fs, c, n, &attr);
-	if (err)
-		return err;
-	attr.size = size;
-	attr.mtime_ns = mtime_ns;
-	attr.ctime_ns = MAX(attr.ctime_ns, mtime_ns);
-	entry_stat(fs, n, &attr, false, out);
-	return 0;
 }
 
 int blob_getattr(
@@ -75,17 +49,13 @@ int blob_getattr(
 {
 	bool is_safe = true, may_cache;
 	struct tally_attr attr;
-	struct inode *sibling;
-	struct blob *b;
-	int err = siblings_begin_read(fs, c, n, NULL, &sibling);
+	struct pages *pages = NULL;
+	const struct blob *b;
+	int err = entry_get_attr(fs, c, n, &attr);
 
-	if (sibling)
-		return describe_sibling(fs, c, n, sibling, out);
-	if (!err)
-		err = entry_get_attr(fs, c, n, &attr);
 	if (err)
 		return err;
-	err = n->opens ? blob_update(fs, c, n, true) : 0;
+	err = blob_update(fs, c, n, true);
 	if (err && err != TALLY_ESTALE)
 		return err;
 	if (entry_get_kept(c, n, &attr)) {
@@ -93,10 +63,12 @@ int blob_getattr(
 		return 0;
 	}
 	inode_lock(n);
-	b = n->data;
+	b = n->file->data;
+	if (n->data)
+		pages = &((struct blob_inode *)n->data)->pages;
 	if (b && (b->is_dirty || (n->opens && b->base))) {
-		describe_content(n, b, &attr);
-		is_safe = pages_admit(n, &b->pages, attr.size);
+		describe_content(n, b, pages, &attr);
+		is_safe = !pages || pages_admit(n, pages, attr.size);
 		/* A drop would cancel the reply,
 		 * and can only raise the size. */
 		is_safe |= attr.size <= n->kernel.size;
@@ -107,8 +79,8 @@ int blob_getattr(
 		if (err)
 			return err;
 	}
-	if (b)
-		pages_wait(c, n, &b->pages);
+	if (pages)
+		pages_wait(c, n, pages);
 	may_cache = fs->cache[n->space] && !blob_count_writers(n) &&
 		    !n->is_superseded && !n->rebinds;
 	entry_stat(fs, n, &attr, may_cache, out);

@@ -11,12 +11,13 @@
 /* Nothing reports when the kernel has applied a truncation. */
 enum { PREVIOUS_MS = 1000 };
 
-/* n->lock is held. */
+/* Return true if n's pages show the present content to a reader. The file lock
+ * is held. */
 static bool has_reader(struct inode *n)
 {
 	handle_each(h, n)
 	{
-		if (h->uses_pages)
+		if (h->uses_pages && !h->snapshot)
 			return true;
 	}
 	return false;
@@ -47,6 +48,14 @@ void pages_shrink(
 	pending_free(unused);
 	if (!is_needed)
 		pending_free(old);
+}
+
+void pages_limit_safe_size(struct inode *n, struct pages *p, uint64_t size)
+{
+	inode_lock(n);
+	p->safe_size = MIN(p->safe_size, size);
+	p->previous_ms = MIN(p->previous_ms, tally_clock_mono_ms());
+	inode_unlock(n);
 }
 
 void pages_drop(struct inode *n, struct pages *p)

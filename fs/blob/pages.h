@@ -24,7 +24,7 @@
 #include "fs/blob/pending.h"
 #include "fs/core/inode.h"
 
-/* Initially zero. Protected by inode.lock. */
+/* Initially zero. Protected by the file lock. */
 struct pages {
 	bool were_read;      /* since the last drop */
 	bool is_growing;     /* by a write that has not been reported ... */
@@ -36,7 +36,7 @@ struct pages {
 	struct pending *previous;       /* protected by the I/O lock */
 };
 
-/* --- with inode.lock held */
+/* --- with the file lock held */
 
 /* Return the size to report for content of this size. */
 uint64_t pages_limit(const struct pages *p, uint64_t size);
@@ -48,8 +48,10 @@ bool pages_admit(struct inode *n, struct pages *p, uint64_t size);
 /* Record that the content shrinks to size; take over its old state, or NULL. */
 void pages_shrink(
     struct inode *n, struct pages *p, struct pending *old, uint64_t size);
-/* Begin to give the kernel the size that another client has caused, or that of
- * a sibling's buffer, whose I/O lock then suffices. */
+/* The same after a change through a sibling, without the old state. */
+void pages_limit_safe_size(struct inode *n, struct pages *p, uint64_t size);
+/* Begin to give the kernel the size that another client or a sibling has
+ * caused. */
 void pages_grow(struct inode *n, struct pages *p, uint64_t size);
 /* Begin to drop the pages after a change that the kernel cannot detect. */
 void pages_drop(struct inode *n, struct pages *p);

@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Serves a read from the stored version, the buffer or a sibling's buffer. */
+/* Serves a read from the stored version or the buffer. */
 #include <config.h>
 
 #include "fs/blob/blob_priv.h"
 
 #include "fs/blob/chunk_list.h"
 #include "fs/blob/reader.h"
-#include "fs/blob/siblings.h"
 
 static int read_base(struct caller *c, struct handle *h, uint64_t offset,
     size_t len, struct file_data *out)
 {
 	const struct blob_file *f = h->data;
 	struct blob *b = blob_of(h->inode);
+	struct blob_inode *cached = blob_inode_of(h->inode);
 	struct shared_buf *base;
 	struct blob_list list;
 	int err;
@@ -21,7 +21,7 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	base = shared_buf_ref(h->snapshot ? h->snapshot : b->base);
 	/* The kernel has dropped older pages when it opened h. */
 	if (h->uses_pages && !h->snapshot && f->generation == b->generation)
-		b->paged_generation = b->generation;
+		cached->paged_generation = b->generation;
 	inode_unlock(h->inode);
 	list = chunk_list_of(base);
 	err = reader_read(f->reader, c, &list, offset, len, out);
@@ -29,13 +29,12 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	return err;
 }
 
-/* Read the buffer of n, which is h's inode or a sibling.
- * Its I/O lock is held. */
-static int read_pending(struct caller *c, struct handle *h, struct inode *n,
-    uint64_t offset, size_t len, struct file_data *out)
+/* The I/O lock is held. */
+static int read_pending(struct caller *c, struct handle *h, uint64_t offset,
+    size_t len, struct file_data *out)
 {
 	const struct blob_file *f = h->data;
-	struct pending *d = blob_of(n)->pending;
+	struct pending *d = blob_of(h->inode)->pending;
 	struct blob_list list;
 
 	/* The pending upload would fetch whole chunks. */
@@ -44,16 +43,17 @@ static int read_pending(struct caller *c, struct handle *h, struct inode *n,
 	return pending_read(d, c, offset, len, &out->buf);
 }
 
-static int read_own(struct fs *fs, struct caller *c, struct handle *h,
+static int read_once(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
+	struct pages *pages = &blob_inode_of(n)->pages;
 	bool is_present, uses_pending;
 	int err = blob_update(fs, c, n, false);
 
 	if (h->uses_pages)
-		pages_begin_read(n, &b->pages);
+		pages_begin_read(n, pages);
 	inode_lock(n);
 	is_present = !h->snapshot;
 	uses_pending = (b->is_dirty && is_present) || handle_is_writable(h);
@@ -66,30 +66,13 @@ static int read_own(struct fs *fs, struct caller *c, struct handle *h,
 			return err;
 		uses_pending = b->pending != NULL;
 		if (uses_pending)
-			err = read_pending(c, h, n, offset, len, out);
+			err = read_pending(c, h, offset, len, out);
 		inode_end_io(n);
 	}
 	if (!err && !uses_pending)
 		err = read_base(c, h, offset, len, out);
 	if (!err && h->uses_pages && is_present)
-		pages_end_read(c, n, &b->pages, offset, len, out);
-	return err;
-}
-
-static int read_once(struct fs *fs, struct caller *c, struct handle *h,
-    uint64_t offset, size_t len, struct file_data *out)
-{
-	struct blob *b = blob_of(h->inode);
-	struct inode *sibling;
-	int err = siblings_begin_read(fs, c, h->inode, h, &sibling);
-
-	if (!sibling)
-		return err ? err : read_own(fs, c, h, offset, len, out);
-	if (h->uses_pages)
-		pages_begin_read(h->inode, &b->pages);
-	b->paged_generation = 0;
-	err = read_pending(c, h, sibling, offset, len, out);
-	siblings_end_read(fs, sibling);
+		pages_end_read(c, n, pages, offset, len, out);
 	return err;
 }
 

@@ -126,7 +126,7 @@ uint64_t attr_generation(const struct tally_attr *attr)
 /* Return true if a replacement from elsewhere changes n in place. Its readers
  * must follow the writer's size, and with a second inode, tail -F would show
  * the new content twice. Without readers, that inode protects later ones.
- * n->lock is held. */
+ * The file lock is held. */
 static bool is_replaced_in_place(struct inode *n)
 {
 	bool has_reader = false, has_writer = false;
@@ -152,7 +152,8 @@ static bool track_generation(struct inode *n, const struct tally_attr *attr)
 	/* A late response describes an earlier generation. */
 	if (n->generation && attr->revision < a->last.revision)
 		return false;
-	if (!n->generation || a->is_replacing || is_replaced_in_place(n)) {
+	if (!n->generation || n->file->is_replacing ||
+	    is_replaced_in_place(n)) {
 		n->generation = attr_generation(attr);
 		a->generation_revision = attr->revision;
 	} else {
@@ -164,7 +165,7 @@ static bool track_generation(struct inode *n, const struct tally_attr *attr)
 }
 
 /* Return true if the kernel may not know of the change that has led to attr.
- * n->lock is held. */
+ * The file lock is held. */
 static bool bypasses_kernel(
     const struct inode *n, const struct tally_attr *attr, bool is_own)
 {
@@ -176,14 +177,18 @@ static bool bypasses_kernel(
 	return attr->version != n->attr.last.version + 1;
 }
 
-void attr_cache_set(struct fs *fs, struct inode *n,
-    const struct tally_attr *attr, const struct caller_seen *seen, bool is_own)
+/* Store attributes in n alone. Returns true if n has siblings. */
+static bool store(struct fs *fs, struct inode *n, const struct tally_attr *attr,
+    const struct caller_seen *seen, bool is_own)
 {
 	struct inode_attr *a = &n->attr;
-	bool is_outdated = false, has_moved_on = false;
+	bool is_outdated = false, has_moved_on = false, has_siblings;
 
 	inode_lock(n);
-	if (seen->revision >= a->seen.revision) {
+	has_siblings = n->file->inodes > 1;
+	if (seen->revision >= a->seen.revision &&
+	    (n->kind != TALLY_KIND_FILE || attr->ino == n->ino ||
+		!has_siblings)) {
 		if (a->last.revision != attr->revision) {
 			is_outdated =
 			    a->lent_revision && (!is_own || n->last_view);
@@ -209,12 +214,35 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 	/* The feed may be slower, and fstat(2) must match what is read. */
 	if (is_outdated)
 		(void)kernel_attr_recall(fs, n);
+	return has_siblings;
+}
+
+struct response {
+	struct fs *fs;
+	const struct tally_attr *attr;
+	const struct caller_seen *seen;
+};
+
+static void store_in_sibling(struct inode *n, void *response)
+{
+	const struct response *r = response;
+
+	if (!n->is_removed && n->rebinds % 2 == 0)
+		(void)store(r->fs, n, r->attr, r->seen, false);
+}
+
+void attr_cache_set(struct fs *fs, struct inode *n,
+    const struct tally_attr *attr, const struct caller_seen *seen, bool is_own)
+{
+	if (store(fs, n, attr, seen, is_own))
+		inode_each_other(fs->inodes, n, store_in_sibling,
+		    &(struct response){fs, attr, seen});
 }
 
 void attr_cache_set_replacing(struct inode *n, bool is_replacing)
 {
 	inode_lock(n);
-	n->attr.is_replacing = is_replacing;
+	n->file->is_replacing = is_replacing;
 	inode_unlock(n);
 }
 
@@ -238,6 +266,20 @@ void attr_cache_set_local(struct inode *n, const struct tally_attr *attr)
 	inode_lock(n);
 	n->attr.last = *attr;
 	inode_unlock(n);
+}
+
+static void set_removed(struct inode *n, void *attr)
+{
+	n->is_removed = true;
+	attr_cache_set_local(n, attr);
+}
+
+void attr_cache_set_removed(
+    struct fs *fs, struct inode *n, struct tally_attr attr)
+{
+	tally_assert(n->is_removed);
+	set_removed(n, &attr);
+	inode_each_other(fs->inodes, n, set_removed, &attr);
 }
 
 void attr_cache_reset(struct inode *n)

@@ -10,12 +10,12 @@
 
 #include "fs/core/inode.h"
 
-/* Store attributes from the response "seen" unless newer ones are known. is_own
- * means that they result from a change through this inode. Those of another
- * generation make n superseded (inode.h). */
+/* Store attributes from the response "seen" in n and its siblings, unless newer
+ * ones are known. is_own means that they result from a change through n. Those
+ * of another generation can make an inode superseded (inode.h). */
 void attr_cache_set(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, const struct caller_seen *seen, bool is_own);
-/* Bracket a request that replaces the content through n, under the I/O lock. */
+/* Bracket a request that replaces the content of n, under the I/O lock. */
 void attr_cache_set_replacing(struct inode *n, bool is_replacing);
 /* Let n, which is being rebound, take the next generation that is stored. */
 void attr_cache_forget_generation(struct inode *n);
@@ -29,6 +29,9 @@ bool attr_cache_was_current(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, uint64_t revision);
 /* Replace the last attributes, without making them valid for attr_cache_get. */
 void attr_cache_set_local(struct inode *n, const struct tally_attr *attr);
+/* The same for all inodes of a removed file. */
+void attr_cache_set_removed(
+    struct fs *fs, struct inode *n, struct tally_attr attr);
 /* Forget all revisions, after a rollback of the store. */
 void attr_cache_reset(struct inode *n);
 

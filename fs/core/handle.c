@@ -33,7 +33,7 @@ void handle_attach(struct handle *h)
 {
 	inode_lock(h->inode);
 	if (list_empty(&h->link)) {
-		list_add_tail(&h->inode->handles, &h->link);
+		list_add_tail(&h->inode->file->handles, &h->link);
 		h->inode->opens++;
 	}
 	inode_unlock(h->inode);
@@ -231,24 +231,11 @@ int handle_check_close(
 	return handle_check(c, h, is_last_report);
 }
 
-bool handle_has_truncation(struct inode *n)
+void handle_record_unstored(struct handle *h)
 {
-	handle_each(h, n)
-	{
-		if (h->truncation == TRUNC_PENDING)
-			return true;
-	}
-	return false;
-}
-
-bool handle_any_is_truncating(struct inode *n)
-{
-	bool is_truncating;
-
-	inode_lock(n);
-	is_truncating = handle_has_truncation(n);
-	inode_unlock(n);
-	return is_truncating;
+	h->record->unstored = h->inode->file->deferred.since_ms || h->error ||
+			      h->truncation == TRUNC_PENDING ||
+			      h->truncation == TRUNC_REFUSED;
 }
 
 bool handle_is_truncating(const struct handle *h)
@@ -318,17 +305,33 @@ uint64_t handle_present_views(struct inode *n)
 	return views;
 }
 
+static void move(struct handle *h, enum handle_position to)
+{
+	static const unsigned after_a_read =
+	    1 << READ_MIDDLE | 1 << READ_ALL | 1 << READ_EOF;
+	static const unsigned allowed[] = {
+	    [READ_NOTHING] = after_a_read,
+	    [READ_MIDDLE] = after_a_read,
+	    [READ_ALL] = after_a_read,
+	    [READ_EOF] = after_a_read,
+	};
+
+	tally_assert(allowed[h->position] & 1U << to);
+	h->position = to;
+}
+
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
 {
 	struct shared_buf *old = h->snapshot;
 
-	h->at_end = h->at_end && old == buf;
-	h->is_finished = h->is_finished && old == buf;
+	if (old != buf && h->position >= READ_ALL)
+		move(h, READ_MIDDLE);
 	h->keeps_old = h->keeps_old && old == buf;
 	h->snapshot = shared_buf_ref(buf);
-	h->record->resume_point = buf && !h->at_end && !handle_is_writable(h)
-				      ? buf->attr.revision
-				      : 0;
+	h->record->resume_point =
+	    buf && h->position != READ_EOF && !handle_is_writable(h)
+		? buf->attr.revision
+		: 0;
 	shared_buf_unref(old);
 }
 
@@ -340,11 +343,14 @@ int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
 	out->shared = shared_buf_ref(h->snapshot);
 	if (out->shared)
 		out->bytes = shared_buf_slice(out->shared, offset, len);
-	h->was_read = true;
-	h->at_end = out->bytes.len == 0;
-	if (!c->fills_pages)
-		h->is_finished =
-		    !out->shared || offset + len >= out->shared->len;
+	/* The pages that the kernel requests do not show the position. */
+	if (c->fills_pages)
+		move(h, h->position >= READ_ALL ? READ_ALL : READ_MIDDLE);
+	else if (!out->bytes.len)
+		move(h, READ_EOF);
+	else
+		move(h,
+		    offset + len >= out->shared->len ? READ_ALL : READ_MIDDLE);
 	handle_set_snapshot(h, h->snapshot);
 	inode_unlock(h->inode);
 	return 0;

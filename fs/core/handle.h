@@ -10,12 +10,21 @@
 
 #include "fs/core/inode.h"
 
-/* The progress of an O_TRUNC, which waits for the first write. */
+/* The progress of an O_TRUNC; see truncation.h. */
 enum handle_truncation {
 	TRUNC_NONE,
 	TRUNC_PENDING, /* is applied at the last close if nothing is written */
 	TRUNC_REFUSED, /* the first write failed, so a close does nothing */
 	TRUNC_SUPERSEDED, /* another handle has replaced the content */
+};
+
+/* How far the snapshot has been read. A new snapshot takes a handle from the
+ * last two back to READ_MIDDLE. */
+enum handle_position {
+	READ_NOTHING,
+	READ_MIDDLE,
+	READ_ALL, /* read(2) has returned the last byte */
+	READ_EOF, /* and then reported the end */
 };
 
 struct handle {
@@ -48,11 +57,11 @@ struct handle {
 	_Atomic uint64_t line_job; /* likewise, that of a job */
 
 	/* The revision of the first write after O_TRUNC, or 0. Protected by the
-	 * inode's I/O lock. */
+	 * I/O lock. */
 	uint64_t replaced_at;
 
-	/* Protected by inode->lock. */
-	struct list link;
+	/* Protected by the file lock. */
+	struct list link; /* in file.handles */
 	enum handle_truncation truncation;
 	int error;       /* buffered writes were discarded for this reason */
 	int sync_error;  /* was reported, but not to the process that
@@ -64,19 +73,19 @@ struct handle {
 	struct shared_buf *snapshot; /* the version being read, or NULL */
 	uint64_t own_generation; /* a later one that this mount has stored */
 	uint64_t grants; /* fs->grants when it was last brought up to date */
-	bool was_read;
-	bool is_finished; /* read(2) has returned the snapshot's last byte */
+	enum handle_position position;
 	bool keeps_old; /* it was overwritten through another view (value.h) */
-	bool at_end;    /* a read has reported the end of the snapshot */
 	bool is_outdated; /* the next read must use the current version */
 };
 
-/* Iterate over n's handles, with n->lock held. */
-#define handle_each(h, n)                                                      \
+/* Iterate over the handles of n's file, with the file lock held. */
+#define handle_each_of_file(h, n)                                              \
 	for (struct handle *h =                                                \
-		 list_of((n)->handles.next, struct handle, link);              \
-	     &h->link != &(n)->handles;                                        \
+		 list_of((n)->file->handles.next, struct handle, link);        \
+	     &h->link != &(n)->file->handles;                                  \
 	     h = list_of(h->link.next, struct handle, link))
+/* The same for those of n alone. */
+#define handle_each(h, n) handle_each_of_file(h, n) if (h->inode == (n))
 
 static inline bool handle_is_writable(const struct handle *h)
 {
@@ -87,7 +96,7 @@ static inline bool handle_is_writable(const struct handle *h)
  * the recovery record to continue, or NULL. */
 int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
     struct supervisor_handle *record, struct handle **out) TALLY_MUST_CHECK;
-/* Add h to its inode's handles. An open operation that cannot fail any more may
+/* Add h to its file's handles. An open operation that cannot fail any more may
  * do this early, while it holds the I/O lock. */
 void handle_attach(struct handle *h);
 /* Return a handle that fails with EIO, for one that a crash has destroyed. */
@@ -119,25 +128,23 @@ void handle_record_result(
 int handle_check_close(struct caller *c, struct handle *h, uint64_t owner,
     int err) TALLY_MUST_CHECK;
 
-/* Make a new reference to buf h's snapshot, with inode->lock held. */
+/* Make a new reference to buf h's snapshot, with the file lock held. */
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf);
 /* A read operation that serves h's snapshot. */
 int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out);
 
-/* Return true if h is TRUNC_PENDING. Takes inode.lock. */
+/* Return true if h is TRUNC_PENDING. Takes the file lock. */
 bool handle_is_truncating(const struct handle *h);
-/* With inode.lock held: return true if any O_TRUNC of n is pending. */
-bool handle_has_truncation(struct inode *n);
-/* The same, but this takes inode.lock. */
-bool handle_any_is_truncating(struct inode *n);
-/* Return true if any handle of n can read. Takes inode.lock. */
+/* With both locks held: tell a restarted worker whether h has lost changes. */
+void handle_record_unstored(struct handle *h);
+/* Return true if any handle of n can read. Takes the file lock. */
 bool handle_has_reader(struct inode *n);
-/* With inode.lock held: return a writable handle of n, or NULL. */
+/* With the file lock held: return a writable handle of n, or NULL. */
 const struct handle *handle_find_writer(struct inode *n);
-/* With inode.lock held: return true if h keeps content that was replaced. */
+/* With the file lock held: return true if h keeps content that was replaced. */
 bool handle_reads_old_generation(const struct handle *h);
-/* With inode.lock held: return a bit for each view of the stored file n that
+/* With the file lock held: return a bit for each view of the stored file n that
  * has any other handle. */
 uint64_t handle_present_views(struct inode *n);
 /* Likewise for each view that has a writer. */

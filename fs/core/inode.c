@@ -157,8 +157,7 @@ static void inode_free(struct inode *n)
 {
 	if (n->ops->free)
 		n->ops->free(n);
-	(void)pthread_cond_destroy(&n->io_done);
-	(void)pthread_mutex_destroy(&n->lock);
+	file_detach(n);
 	tally_buf_fini(&n->local_xattrs);
 	free(n->name);
 	free(n);
@@ -245,7 +244,8 @@ static void record(struct inode *n)
 
 /* Create an inode in the root directory, without indexing its name. */
 static struct inode *inode_new(struct inode_table *t, uint64_t id,
-    const struct tree_row *row, enum inode_space space, enum tally_kind kind)
+    const struct tree_row *row, enum inode_space space, enum tally_kind kind,
+    uint64_t ino)
 {
 	struct inode *n = tally_new(struct inode);
 
@@ -259,13 +259,10 @@ static struct inode *inode_new(struct inode_table *t, uint64_t id,
 	n->parent = t->root;
 	if (t->root)
 		t->root->refs++;
-	(void)pthread_mutex_init(&n->lock, NULL);
-	tally_cond_init(&n->io_done);
+	file_attach(n, kind == TALLY_KIND_FILE && !row ? ino : 0);
 	list_init(&n->pending);
 	list_init(&n->recent);
-	list_init(&n->handles);
 	list_init(&n->content.link);
-	list_init(&n->deferred.link);
 	inode_hash_add(&t->hash, n, INODE_BY_ID);
 	return n;
 }
@@ -282,7 +279,7 @@ struct inode_table *inode_table_new(inode_select_fn *select)
 	list_init(&t->pending);
 	list_init(&t->recent);
 	t->root = inode_new(
-	    t, INODE_ROOT, tree_root(), SPACE_VIRTUAL, TALLY_KIND_DIR);
+	    t, INODE_ROOT, tree_root(), SPACE_VIRTUAL, TALLY_KIND_DIR, 0);
 	t->root->refs = 1;
 	return t;
 }
@@ -643,7 +640,7 @@ static struct inode *enter_row(
 		kind = tree_is_dir(w->row) ? TALLY_KIND_DIR : TALLY_KIND_FILE;
 	return inode_new(t,
 	    choose_id(t, strchr(w->row->path, '*') ? 0 : tree_id(w->row)),
-	    w->row, space_of(w->row), kind);
+	    w->row, space_of(w->row), kind, 0);
 }
 
 /* Return the inode that the directory w has in w->parent, or NULL. "old" has
@@ -713,7 +710,8 @@ static struct inode *new_entry(struct inode_table *t,
 	/* Only a private node ID has space for views. */
 	const uint64_t id =
 	    choose_id(t, w->kind == TALLY_KIND_FILE ? 0 : w->ino);
-	struct inode *n = inode_new(t, id, NULL, w->parent->space, w->kind);
+	struct inode *n =
+	    inode_new(t, id, NULL, w->parent->space, w->kind, w->ino);
 
 	if (twin)
 		n->st_ino = inode_st_ino(twin);
@@ -933,6 +931,8 @@ void inode_separate(struct inode_table *t, struct inode *n)
 
 void inode_set_ino(struct inode_table *t, struct inode *n, uint64_t ino)
 {
+	if (n->kind == TALLY_KIND_FILE)
+		file_join(n, ino);
 	table_lock(t);
 	if (n->ino != ino)
 		renumber(t, n, ino);
@@ -1153,7 +1153,8 @@ void inode_table_restore(struct inode_table *t)
 
 	while ((r = supervisor_inode_next(&at))) {
 		struct inode *n = inode_new(t, r->id, tree_numbered(r->row),
-		    (enum inode_space)r->space, (enum tally_kind)r->kind);
+		    (enum inode_space)r->space, (enum tally_kind)r->kind,
+		    r->ino);
 
 		n->record = r;
 		n->lookups = r->lookups;
@@ -1175,14 +1176,15 @@ void inode_table_restore(struct inode_table *t)
 		n->is_detached |= !dir || find_name(t, dir, n->name);
 		if (!n->is_detached)
 			inode_hash_add(&t->hash, n, INODE_BY_NAME);
-		if (!n->is_detached || n->kind == TALLY_KIND_DIR)
-			renumber(t, n, r->ino);
+		renumber(t, n, r->ino);
+		n->is_retired |= n->is_detached && n->kind != TALLY_KIND_DIR;
 	}
 }
 
 void inode_table_forget_numbers(struct inode_table *t)
 {
 	table_lock(t);
+	file_forget_numbers();
 	for (struct inode *n = NULL; (n = inode_hash_next(&t->hash, n));) {
 		n->name_revision = 0;
 		if (n->row || n->is_pending)

@@ -24,6 +24,9 @@
  *               content; writes, attribute changes and locks reach the file.
  *   removed     the file no longer exists, and lives on in the handles
  *
+ * The inodes of one file are "siblings". Each has a size, pages and perhaps an
+ * old version; all else belongs to their struct file (file.h).
+ *
  * The kernel has one size and one page cache per node ID. If the descriptors of
  * a file need different sizes, lookups return further node IDs for the same
  * inode, its "views". The kernel caches attributes only for view 0.
@@ -53,7 +56,7 @@
 #include <pthread.h>
 
 #include "base/list.h"
-#include "fs/core/ops_table.h"
+#include "fs/core/file.h"
 
 struct inode_table;
 struct supervisor_inode;
@@ -76,7 +79,7 @@ enum inode_lookup {
 
 enum inode_index { INODE_BY_ID, INODE_BY_INO, INODE_BY_NAME, INODE_INDEXES };
 
-/* Owned by attr_cache.c and protected by inode.lock. */
+/* Owned by attr_cache.c and protected by the file lock. */
 struct inode_attr {
 	struct tally_attr last;
 	struct caller_seen seen; /* the response that it came from */
@@ -84,13 +87,12 @@ struct inode_attr {
 	uint64_t own_revision; /* last own change to a name in this directory */
 	int64_t own_ns;        /* and its time */
 	struct caller_seen empty; /* when this mount created this directory */
-	bool is_replacing;        /* a new generation is this inode's own */
 	uint64_t generation_revision; /* the first seen of last's generation */
 	uint64_t kept_size; /* the last of its generation, if superseded */
 	int64_t kept_mtime_ns;
 };
 
-/* Owned by kernel_attr.c and protected by inode.lock. */
+/* Owned by kernel_attr.c and protected by the file lock. */
 struct inode_kernel {
 	uint64_t size; /* that the kernel was last given */
 	struct timespec mtime;
@@ -115,36 +117,6 @@ struct inode_content {
 	struct shared_buf *buf;
 };
 
-/* Owned by writeback.c and protected by its lock. */
-struct inode_deferred {
-	struct list link;
-	tally_msec due_ms;
-	tally_msec since_ms;
-	uint32_t uid; /* of the last writer */
-	uint32_t gid;
-	uint32_t opener;  /* of that writer's descriptor */
-	uint64_t session; /* as in struct caller_fence */
-	uint64_t job;
-	uint32_t job_uid;
-	bool has_several_writers; /* users, as with a shared descriptor */
-};
-
-/* Owned by kv/entry.c and protected by inode.lock. */
-struct inode_batch {
-	bool is_open;     /* attribute changes are batched ... */
-	uint32_t creator; /* ... if this user makes them */
-	struct remote_setattr changes;
-};
-
-/* The version of a value that its latest open with O_TRUNC found. */
-struct inode_truncated {
-	uint64_t revision; /* 0 = it was not stored yet */
-	uint64_t generation;
-	uint64_t size;
-	int64_t mtime_ns;
-	bool has_outlasted_lock; /* that covered the open (writeback.h) */
-};
-
 struct inode {
 	/* Constant. */
 	uint64_t id;
@@ -167,12 +139,12 @@ struct inode {
 	_Atomic tally_msec confirmed_ms; /* time of a LOOKUP_CONFIRMED */
 	_Atomic unsigned last_view;      /* that was not 0 */
 	_Atomic uint64_t claimed_views;  /* bits; by opens in progress */
-	_Atomic unsigned opens;          /* handles; changed under inode.lock */
+	_Atomic unsigned opens; /* handles; changed under the file lock */
 
 	/* Incremented before and after each rebind, under the I/O lock. */
 	_Atomic unsigned rebinds;
 
-	/* Changed by attr_cache.c under inode.lock. */
+	/* Changed by attr_cache.c under the file lock. */
 	_Atomic uint64_t generation; /* attr_generation(); 0 = not known yet */
 	_Atomic bool is_superseded;
 
@@ -193,42 +165,16 @@ struct inode {
 	struct list recent;
 	struct supervisor_inode *record; /* recovery record */
 
-	pthread_mutex_t lock; /* never held during a request to the daemon */
-	pthread_cond_t io_done;
-	bool io_busy;
-	struct list handles;
+	_Atomic(struct file *) file;
+
+	/* Protected by the file lock, except where their types say otherwise.
+	 */
 	struct inode_attr attr;
 	struct inode_kernel kernel;
 	struct inode_content content;
-	struct inode_deferred deferred;
-	struct inode_batch batch;
-	struct inode_truncated truncated;
 	struct tally_buf local_xattrs; /* set after its removal (kv/entry.c) */
 	void *data;                    /* private to ops */
 };
-
-static inline void inode_lock(struct inode *n)
-{
-	(void)pthread_mutex_lock(&n->lock);
-}
-
-static inline void inode_unlock(struct inode *n)
-{
-	(void)pthread_mutex_unlock(&n->lock);
-}
-
-/* How often a wait for the locks below checks for an interruption. */
-enum { INODE_POLL_MS = 50 };
-
-/* Take the I/O lock, which serializes changes to a file and may be held during
- * requests. Returns TALLY_EINTR if c is interrupted while waiting, and
- * TALLY_ENOQUORUM if it stops waiting out an outage. */
-int inode_begin_io(const struct caller *c, struct inode *n) TALLY_MUST_CHECK;
-/* The same with another error for an outage: TALLY_EAGAIN for a read, and
- * TALLY_EUNKNOWN for a commit, which the lock's holder may still complete. */
-int inode_begin_io_or(
-    const struct caller *c, struct inode *n, int outage_err) TALLY_MUST_CHECK;
-void inode_end_io(struct inode *n);
 
 /* Serialize changes of names in the directories a and b, which may be equal,
  * with those in their twins, which the kernel takes for other directories. Call
@@ -374,7 +320,8 @@ void inode_record_generation(
     struct inode_table *t, struct inode *n, uint64_t revision);
 /* Give a superseded inode that has just been opened an st_ino of its own. */
 void inode_separate(struct inode_table *t, struct inode *n);
-/* Record that n exists in the store with this inode number. */
+/* Record that n exists in the store with this inode number. For a regular file,
+ * the caller holds the I/O lock; see file_join(). */
 void inode_set_ino(struct inode_table *t, struct inode *n, uint64_t ino);
 
 bool inode_is_detached(struct inode_table *t, const struct inode *n);

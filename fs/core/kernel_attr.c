@@ -145,7 +145,8 @@ static bool has_pages(const struct inode *n, unsigned view)
 	return n->kernel.paged_views & inode_view_bit(view);
 }
 
-/* Drop a view's pages, and raise its size unless s is NULL. n->lock is held. */
+/* Drop a view's pages, and raise its size unless s is NULL. The file lock is
+ * held. */
 static void send_drop(struct inode *n, unsigned view, const struct stat *s)
 {
 	struct inode_kernel *k = &n->kernel;

@@ -27,7 +27,7 @@
  * a short read does (fuse/read_order.h). An invalidation cancels that too, so a
  * lock drops only pages that may be wrong: those of another holder are not.
  *
- * All functions are thread-safe, and take inode.lock.
+ * All functions are thread-safe, and take the file lock.
  */
 #ifndef TALLY_FS_CORE_KERNEL_ATTR_H
 #define TALLY_FS_CORE_KERNEL_ATTR_H

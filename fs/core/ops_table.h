@@ -58,6 +58,7 @@ struct inode_ops {
 	/* Unless n is open, make it refer to what has its name now. */
 	int (*rebind)(struct fs *fs, struct caller *c, struct inode *n);
 	void (*free)(struct inode *n); /* release n->data */
+	void (*free_file)(void *data); /* release n->file->data */
 
 	/* Directories. Inodes are returned with a reference. */
 	int (*lookup)(struct fs *fs, struct caller *c, struct inode *dir,
@@ -79,7 +80,7 @@ struct inode_ops {
 	    struct fs *fs, struct caller *c, const struct inode_rename *r);
 
 	/* Regular files in the store; these can also be locked. The first five
-	 * are called with the inode's I/O lock held. */
+	 * are called with the I/O lock held. */
 	int (*truncate)(
 	    struct fs *fs, struct caller *c, struct inode *n, uint64_t size);
 	/* This mount has changed only n's attributes, to attr. May be NULL. */

@@ -21,9 +21,9 @@ struct writeback {
 	pthread_t thread;
 	bool is_started;
 	_Atomic uint64_t failures;
-	pthread_mutex_t lock; /* taken before the inode table's */
+	pthread_mutex_t lock; /* taken before the inode table's and a file's */
 	pthread_cond_t wake;
-	struct list inodes; /* each with a reference */
+	struct list files;
 	size_t count;
 	bool is_stopping;
 };
@@ -35,7 +35,7 @@ struct writeback *writeback_new(struct fs *fs)
 	w->fs = fs;
 	(void)pthread_mutex_init(&w->lock, NULL);
 	tally_cond_init(&w->wake);
-	list_init(&w->inodes);
+	list_init(&w->files);
 	return w;
 }
 
@@ -58,7 +58,7 @@ void writeback_report(
 
 /* Uncommitted chunks are collected after the daemon's grace period, so commit
  * well within it. */
-static void schedule(struct fs *fs, struct inode_deferred *d)
+static void schedule(struct fs *fs, struct file_deferred *d)
 {
 	tally_msec limit = (tally_msec)remote_grace_s(fs->remote) * 1000 / 3;
 	tally_msec idle = tally_clock_mono_ms() + WRITEBACK_IDLE_MS;
@@ -66,60 +66,55 @@ static void schedule(struct fs *fs, struct inode_deferred *d)
 	d->due_ms = MIN(idle, d->since_ms + MIN(limit, WRITEBACK_AGE_MS));
 }
 
-/* Tell a restarted worker which handles must report lost changes. */
-static void mark_handles(struct inode *n, bool has_changes)
+static void mark_handles(struct inode *n)
 {
 	inode_lock(n);
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		if (handle_is_writable(h))
-			h->record->unstored = has_changes || h->error ||
-					      h->truncation == TRUNC_PENDING;
+			handle_record_unstored(h);
 	}
 	inode_unlock(n);
 }
 
 bool writeback_is_foreign(const struct caller *c, const struct inode *n)
 {
-	const struct inode_deferred *d = &n->deferred;
+	const struct file_deferred *d = &n->file->deferred;
 
 	return d->since_ms && d->uid != c->uid && d->opener != c->opener;
 }
 
 /* Any user can name a session, so that alone does not identify a job. */
-static bool is_of_job(const struct inode *n, const void *fence)
+static bool is_of_job(const struct file_deferred *d, const void *fence)
 {
-	const struct inode_deferred *d = &n->deferred;
 	const struct caller_fence *f = fence;
 
 	return d->job == f->job && d->job_uid == f->job_uid;
 }
 
 /* A commit can carry only one session of the mount, and one job. */
-static bool has_other_fence(const struct inode *n, const struct caller_fence *f)
+static bool has_other_fence(
+    const struct file_deferred *d, const struct caller_fence *f)
 {
-	const struct inode_deferred *d = &n->deferred;
-
 	if (d->session && f->session && d->session != f->session)
 		return true;
-	return d->job && f->job && !is_of_job(n, f);
+	return d->job && f->job && !is_of_job(d, f);
 }
 
 int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct writeback *w = fs->writeback;
-	struct inode_deferred *d = &n->deferred;
+	struct file_deferred *d = &n->file->deferred;
 	int err = 0;
 
-	if (has_other_fence(n, &c->fence))
+	if (has_other_fence(d, &c->fence))
 		err = writeback_commit(fs, c, n);
 	if (err)
 		return err;
-	mark_handles(n, true);
 	(void)pthread_mutex_lock(&w->lock);
 	if (!d->since_ms) {
-		list_add_tail(
-		    &w->inodes, &inode_ref(fs->inodes, n)->deferred.link);
+		list_add_tail(&w->files, &d->link);
+		d->inode = inode_ref(fs->inodes, n);
 		d->since_ms = tally_clock_mono_ms();
 		if (w->count++ == 0)
 			(void)pthread_cond_signal(&w->wake);
@@ -137,37 +132,61 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 		d->job_uid = c->fence.job_uid;
 	}
 	(void)pthread_mutex_unlock(&w->lock);
+	mark_handles(n);
 	return 0;
 }
 
 void writeback_remove(struct fs *fs, struct inode *n)
 {
 	struct writeback *w = fs->writeback;
+	struct file_deferred *d = &n->file->deferred;
+	struct inode *referenced = d->inode;
 
-	if (!n->deferred.since_ms)
+	if (!d->since_ms)
 		return;
-	mark_handles(n, false);
 	(void)pthread_mutex_lock(&w->lock);
-	list_del(&n->deferred.link);
-	n->deferred.since_ms = 0;
-	n->deferred.session = 0;
-	n->deferred.job = 0;
-	n->deferred.has_several_writers = false;
+	list_del(&d->link);
+	*d = (struct file_deferred){0};
+	list_init(&d->link);
 	w->count--;
 	(void)pthread_mutex_unlock(&w->lock);
+	mark_handles(n);
+	inode_put(fs->inodes, referenced);
+}
+
+void writeback_leave(struct fs *fs, struct inode *n)
+{
+	struct file *f = n->file;
+	struct inode *heir = NULL;
+
+	if (f->deferred.inode != n)
+		return;
+	inode_lock(n);
+	if (!list_empty(&f->handles))
+		heir = inode_ref(fs->inodes,
+		    list_of(f->handles.next, struct handle, link)->inode);
+	inode_unlock(n);
+	if (!heir) {
+		n->ops->discard(fs, n);
+		writeback_remove(fs, n);
+		return;
+	}
+	(void)pthread_mutex_lock(&fs->writeback->lock);
+	f->deferred.inode = heir;
+	(void)pthread_mutex_unlock(&fs->writeback->lock);
 	inode_put(fs->inodes, n);
 }
 
 void writeback_fail_job(struct fs *fs, const struct inode *n, int err)
 {
-	fs->fail_job(fs, n->deferred.job, n->deferred.job_uid, err);
+	fs->fail_job(fs, n->file->deferred.job, n->file->deferred.job_uid, err);
 }
 
 void writeback_discard(struct fs *fs, struct inode *n, int err)
 {
 	writeback_fail_job(fs, n, err);
 	inode_lock(n);
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		if (handle_is_writable(h)) {
 			h->error = err;
@@ -194,7 +213,7 @@ int writeback_check_repeatable(
 
 int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
-	const struct inode_deferred *d = &n->deferred;
+	const struct file_deferred *d = &n->file->deferred;
 	struct caller writer = caller_begin_deferred(c, d->uid, d->gid);
 	int err;
 
@@ -210,8 +229,10 @@ int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-static int run_locked(struct fs *fs, struct caller *c, struct inode *n,
-    writeback_commit_fn *commit)
+typedef int sync_fn(struct fs *fs, struct caller *c, struct inode *n);
+
+static int run_locked(
+    struct fs *fs, struct caller *c, struct inode *n, sync_fn *commit)
 {
 	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
 
@@ -222,51 +243,20 @@ static int run_locked(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
-struct sibling_sync {
-	struct fs *fs;
-	struct caller *c;
-	writeback_commit_fn *commit;
-	int err;
-};
-
-static void sync_sibling(struct inode *n, void *arg)
-{
-	struct sibling_sync *s = arg;
-	int err;
-
-	if (!writeback_has_changes(s->fs, n) && !handle_any_is_truncating(n))
-		return;
-	err = run_locked(s->fs, s->c, n, s->commit);
-	s->err = s->err ? s->err : err;
-}
-
-int writeback_sync_siblings(struct fs *fs, struct caller *c,
-    const struct inode *n, writeback_commit_fn *commit)
-{
-	struct sibling_sync s = {.fs = fs, .c = c, .commit = commit};
-
-	if (!n->is_pending)
-		inode_each_other(fs->inodes, n, sync_sibling, &s);
-	return s.err;
-}
-
 int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
 {
-	const int err = writeback_sync_siblings(fs, c, n, writeback_commit);
-
-	return err ? err : run_locked(fs, c, n, writeback_commit);
+	return run_locked(fs, c, n, writeback_commit);
 }
 
-typedef bool select_fn(const struct inode *n, const void *arg);
+typedef bool select_fn(const struct file_deferred *d, const void *arg);
 
-static bool is_due(const struct inode *n, const void *due_ms)
+static bool is_due(const struct file_deferred *d, const void *due_ms)
 {
-	return n->deferred.due_ms <= *(const tally_msec *)due_ms;
+	return d->due_ms <= *(const tally_msec *)due_ms;
 }
 
-static bool is_under_lock_of(const struct inode *n, const void *uid)
+static bool is_under_lock_of(const struct file_deferred *d, const void *uid)
 {
-	const struct inode_deferred *d = &n->deferred;
 	const uint32_t holder = *(const uint32_t *)uid;
 
 	if (!d->session)
@@ -278,12 +268,13 @@ static bool is_under_lock_of(const struct inode *n, const void *uid)
 	return holder == 0 || holder == d->uid;
 }
 
-static bool is_of_user(const struct inode_deferred *d, uint32_t uid)
+static bool is_of_user(const struct file_deferred *d, uint32_t uid)
 {
 	return d->uid == uid || d->opener == uid;
 }
 
-/* Return a NULL-terminated array of references to the selected inodes. */
+/* Return a NULL-terminated array of references to inodes of the selected files.
+ */
 static struct inode **collect(
     struct writeback *w, select_fn *is_selected, const void *arg)
 {
@@ -292,12 +283,13 @@ static struct inode **collect(
 
 	(void)pthread_mutex_lock(&w->lock);
 	all = tally_alloc((w->count + 1) * sizeof(*all));
-	list_each(p, &w->inodes)
+	list_each(p, &w->files)
 	{
-		struct inode *n = list_of(p, struct inode, deferred.link);
+		const struct file_deferred *d =
+		    list_of(p, struct file_deferred, link);
 
-		if (is_selected(n, arg))
-			all[count++] = inode_ref(w->fs->inodes, n);
+		if (is_selected(d, arg))
+			all[count++] = inode_ref(w->fs->inodes, d->inode);
 	}
 	(void)pthread_mutex_unlock(&w->lock);
 	return all;
@@ -314,10 +306,7 @@ int writeback_settle(struct fs *fs, struct caller *c, struct inode *n)
 
 static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 {
-	const int first = writeback_sync_siblings(fs, c, n, writeback_settle);
-	const int err = run_locked(fs, c, n, writeback_settle);
-
-	return first ? first : err;
+	return run_locked(fs, c, n, writeback_settle);
 }
 
 /* Like commit_or_discard(), for a file that c may have nothing to do with. */
@@ -328,7 +317,7 @@ static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (err)
 		return err;
-	is_own = is_of_user(&n->deferred, c->uid);
+	is_own = is_of_user(&n->file->deferred, c->uid);
 	err = writeback_settle(fs, c, n);
 	inode_end_io(n);
 	/* The changes remain, so the lock must not be converted yet. */
@@ -338,8 +327,6 @@ static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 	 * and it must not fail every unlock on the mount. */
 	return is_own ? err : 0;
 }
-
-typedef int sync_fn(struct fs *fs, struct caller *c, struct inode *n);
 
 static int sync_selected(struct fs *fs, struct caller *c,
     select_fn *is_selected, const void *arg, sync_fn *sync_one)
@@ -373,7 +360,7 @@ static void mark_truncations(struct fs *fs, uint32_t holder)
 
 	for (const struct barrier_file *f = files; f->inode; f++) {
 		inode_lock(f->inode);
-		f->inode->truncated.has_outlasted_lock = true;
+		f->inode->file->truncation.has_outlasted_lock = true;
 		inode_unlock(f->inode);
 		inode_put(fs->inodes, f->inode);
 	}
@@ -423,7 +410,9 @@ bool writeback_has_changes(struct fs *fs, const struct inode *n)
 	bool has_changes;
 
 	(void)pthread_mutex_lock(&fs->writeback->lock);
-	has_changes = n->deferred.since_ms != 0;
+	inode_lock(n);
+	has_changes = n->file->deferred.since_ms != 0;
+	inode_unlock(n);
 	(void)pthread_mutex_unlock(&fs->writeback->lock);
 	return has_changes;
 }
@@ -434,9 +423,9 @@ static void commit_due(struct writeback *w, tally_msec due_ms)
 
 	for (struct inode **p = all; *p; p++) {
 		struct caller timer = {.is_job = true};
-		struct inode_deferred *d = &(*p)->deferred;
 
 		if (!inode_begin_io(&timer, *p)) {
+			struct file_deferred *d = &(*p)->file->deferred;
 			/* A failure is logged,
 			 * and retried after an interval. */
 			int err = d->since_ms && d->due_ms <= due_ms

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Tracks the inodes that have deferred changes, namely buffered blob data and
+ * Tracks the files that have deferred changes, namely buffered blob data and
  * batched attributes, and commits them when they are due.
  *
  * A commit is sent in the name of the last writer and under the lock session in
@@ -40,6 +40,9 @@ int writeback_add(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Record that n has no deferred changes. */
 void writeback_remove(struct fs *fs, struct inode *n);
+/* Before n leaves its removed file, pass the changes to a sibling that is open,
+ * or else discard them. */
+void writeback_leave(struct fs *fs, struct inode *n);
 int writeback_commit(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Like writeback_commit(), but discard the changes if they cannot be stored. */
@@ -56,7 +59,7 @@ void writeback_discard(struct fs *fs, struct inode *n, int err);
 int writeback_check_repeatable(struct fs *fs, struct caller *c, struct inode *n,
     tally_msec sent_ms) TALLY_MUST_CHECK;
 
-/* Take the I/O lock and commit n, after doing so for its siblings. */
+/* Take the I/O lock and commit n. */
 int writeback_sync(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Before an unlock, commit n and the changes that a lock of the user holder
@@ -80,13 +83,5 @@ void writeback_report(
 
 /* Return true if n has buffered changes. Needs no lock. */
 bool writeback_has_changes(struct fs *fs, const struct inode *n);
-
-typedef int writeback_commit_fn(
-    struct fs *fs, struct caller *c, struct inode *n);
-/* Call commit, with the I/O lock, for each other inode of n's file that has
- * changes or a pending O_TRUNC. The caller holds no I/O lock. Returns the first
- * error. */
-int writeback_sync_siblings(struct fs *fs, struct caller *c,
-    const struct inode *n, writeback_commit_fn *commit) TALLY_MUST_CHECK;
 
 #endif

@@ -82,8 +82,10 @@ void ops_restore(struct fs *fs)
 
 static void free_handles(struct inode *n, void *fs)
 {
-	while (!list_empty(&n->handles))
-		handle_free(fs, list_of(n->handles.next, struct handle, link));
+	struct list *all = &n->file->handles;
+
+	while (!list_empty(all))
+		handle_free(fs, list_of(all->next, struct handle, link));
 }
 
 void ops_free_handles(struct fs *fs)

@@ -247,7 +247,7 @@ int entry_get_attr(
 		attr_cache_last(n, out);
 	}
 	inode_lock(n);
-	apply_changes(out, &n->batch.changes);
+	apply_changes(out, &n->file->batch.changes);
 	inode_unlock(n);
 	out->kind = n->kind;
 	/* The kernel would not link a file that has no names. */
@@ -411,7 +411,7 @@ bool entry_has_batch(struct inode *n)
 	bool has;
 
 	inode_lock(n);
-	has = n->batch.changes.set != 0;
+	has = n->file->batch.changes.set != 0;
 	inode_unlock(n);
 	return has;
 }
@@ -419,7 +419,7 @@ bool entry_has_batch(struct inode *n)
 void entry_end_batching(struct inode *n)
 {
 	inode_lock(n);
-	n->batch.is_open = false;
+	n->file->batch.is_open = false;
 	inode_unlock(n);
 }
 
@@ -427,20 +427,20 @@ void entry_discard_batch(struct fs *fs, struct inode *n)
 {
 	(void)fs;
 	inode_lock(n);
-	n->batch.changes.set = 0;
+	n->file->batch.changes.set = 0;
 	inode_unlock(n);
 }
 
 /* Store the batch in the name of the user who made its changes. */
 static int store_batch(struct fs *fs, struct caller *c, struct inode *n)
 {
-	struct caller writer =
-	    caller_begin_deferred(c, n->deferred.uid, n->deferred.gid);
+	struct caller writer = caller_begin_deferred(
+	    c, n->file->deferred.uid, n->file->deferred.gid);
 
 	if (writer.uid == c->uid)
-		return store_changes(fs, c, n, &n->batch.changes);
+		return store_changes(fs, c, n, &n->file->batch.changes);
 	return caller_end_deferred(
-	    c, &writer, store_changes(fs, &writer, n, &n->batch.changes));
+	    c, &writer, store_changes(fs, &writer, n, &n->file->batch.changes));
 }
 
 int entry_commit_batch(struct fs *fs, struct caller *c, struct inode *n)
@@ -467,7 +467,7 @@ static bool can_batch(struct fs *fs, const struct caller *c, struct inode *n,
 	new = old;
 	apply_changes(&new, s);
 	inode_lock(n);
-	is_creator = n->batch.is_open && n->batch.creator == c->uid;
+	is_creator = n->file->batch.is_open && n->file->batch.creator == c->uid;
 	inode_unlock(n);
 	if (!is_creator || writeback_is_foreign(c, n))
 		return false;
@@ -484,7 +484,7 @@ static bool can_batch(struct fs *fs, const struct caller *c, struct inode *n,
 static int add_to_batch(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setattr *s)
 {
-	struct remote_setattr *b = &n->batch.changes;
+	struct remote_setattr *b = &n->file->batch.changes;
 	struct tally_attr merged = {0};
 	int err = writeback_add(fs, c, n);
 
@@ -709,7 +709,7 @@ struct shared_buf *entry_newest_known(
 	    is_better(cached, NULL, generation) ? cached : NULL;
 
 	inode_lock(n);
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		if (is_better(h->snapshot, best, generation))
 			best = h->snapshot;
@@ -768,8 +768,9 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 
 	if (h->flags & O_CREAT) {
 		inode_lock(n);
-		n->batch.is_open = (h->flags & O_EXCL) && handle_is_writable(h);
-		n->batch.creator = c->uid;
+		n->file->batch.is_open =
+		    (h->flags & O_EXCL) && handle_is_writable(h);
+		n->file->batch.creator = c->uid;
 		inode_unlock(n);
 		return 0;
 	}
@@ -861,9 +862,8 @@ int entry_rebind(struct fs *fs, struct caller *c, struct inode *n)
 		if (!n->opens) {
 			/* Changes of a removed file must not reach its
 			 * replacement. */
-			if (n->ops->discard)
-				n->ops->discard(fs, n);
-			writeback_remove(fs, n);
+			if (n->is_removed || next->attr.ino != n->ino)
+				writeback_leave(fs, n);
 			inode_lock(n);
 			tally_buf_reset(&n->local_xattrs);
 			inode_unlock(n);
@@ -932,7 +932,8 @@ static int list_local_xattrs(struct inode *n, struct tally_buf *out)
 	return out->err;
 }
 
-/* Append n's local attributes to out, as x changes them. n->lock is held. */
+/* Append n's local attributes to out, as x changes them. The file lock is held.
+ */
 static int edit_local_xattrs(const struct inode *n,
     const struct remote_setxattr *x, struct tally_buf *out)
 {

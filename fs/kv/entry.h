@@ -65,7 +65,7 @@ void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
 bool entry_get_kept(
     const struct caller *c, struct inode *n, struct tally_attr *attr);
 /* Return a reference to the newest content of a generation, or of any with 0,
- * that n's handles or the cache hold; or NULL. */
+ * that the file's handles or the cache hold; or NULL. */
 struct shared_buf *entry_newest_known(
     struct fs *fs, struct inode *n, uint64_t generation);
 /* Return a reference to the content with which a stale inode can be opened, or

@@ -20,7 +20,7 @@
  *
  * Invariants:
  *
- * 1. An inode changes its generation only during a replacement of its own,
+ * 1. An inode changes its generation only during a replacement by this mount,
  *    which change() brackets with attr_cache_set_replacing(). A new generation
  *    seen at any other time supersedes it. The exceptions are a rebind, and a
  *    file with both a writer and a reader.
@@ -55,10 +55,10 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 #include "fs/kv/prefetch.h"
-#include "fs/kv/truncation.h"
 #include "fs/supervisor/supervisor.h"
 #include "wire/api/name.h"
 
@@ -102,13 +102,13 @@ static int get_open(
 			 "another client removed this file before it was read");
 }
 
-/* Return true if h's view must show its snapshot. n->lock is held. */
+/* Return true if h's view must show its snapshot. The file lock is held. */
 static bool holds_view(const struct handle *h)
 {
-	return h->keeps_old && !h->is_finished && !h->is_outdated;
+	return h->keeps_old && h->position < READ_ALL && !h->is_outdated;
 }
 
-/* Return true if any handle holds h's view. n->lock is held. */
+/* Return true if any handle holds h's view. The file lock is held. */
 static bool is_view_held(const struct handle *h)
 {
 	handle_each(other, h->inode)
@@ -130,7 +130,7 @@ static unsigned value_choose_view(struct inode *n)
 	{
 		unusable |= (uint64_t)holds_view(h) << h->view;
 	}
-	if (truncated || handle_has_truncation(n))
+	if (truncated || truncation_is_pending(n))
 		truncated |= handle_writer_views(n);
 	if (n->attr.last.size)
 		unusable |= truncated;
@@ -142,7 +142,7 @@ static unsigned value_choose_view(struct inode *n)
 }
 
 /* Return false if the reader h keeps a value that was replaced from elsewhere.
- * n->lock is held. */
+ * The file lock is held. */
 static bool follows_replacement(const struct handle *h)
 {
 	struct inode *n = h->inode;
@@ -152,21 +152,22 @@ static bool follows_replacement(const struct handle *h)
 		return true;
 	/* Beside a writer it has the present size, and tail(1) would loop or
 	 * stall if the content never matched that. */
-	return h->was_read && handle_find_writer(n);
+	return h->position != READ_NOTHING && handle_find_writer(n);
 }
 
 /* Return true if a read at offset may take a version of any generation.
- * n->lock is held. */
+ * The file lock is held. */
 static bool can_move_on(const struct handle *h, uint64_t offset)
 {
 	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
 		return true;
 	if (holds_view(h) || !follows_replacement(h))
 		return false;
-	return offset == 0 || (h->at_end && offset >= h->snapshot->len);
+	return offset == 0 ||
+	       (h->position == READ_EOF && offset >= h->snapshot->len);
 }
 
-/* Return true if a read at offset may use new. n->lock is held. */
+/* Return true if a read at offset may use new. The file lock is held. */
 static bool can_advance(
     const struct handle *h, uint64_t offset, const struct shared_buf *new)
 {
@@ -197,16 +198,16 @@ static void advance(struct handle *h, uint64_t offset, struct shared_buf *new)
 
 /* Return true if a read at offset can use h's snapshot when the daemon is
  * unavailable, so that a running program or a copy in progress outlasts an
- * outage. n->lock is held. */
+ * outage. The file lock is held. */
 static bool can_skip_update(const struct handle *h, uint64_t offset)
 {
 	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
 		return false;
 	/* A reader that starts again is asking for the present value. */
 	if (offset == 0)
-		return !h->was_read;
+		return h->position == READ_NOTHING;
 	/* So is one that has seen the end, and reads on. */
-	return !h->at_end || offset < h->snapshot->len;
+	return h->position != READ_EOF || offset < h->snapshot->len;
 }
 
 /* Bring h's snapshot up to date for a read at offset. */
@@ -252,10 +253,10 @@ static int update(
 }
 
 /* Return true if h has finished an old value, but shares its pages with readers
- * that have not. n->lock is held. */
+ * that have not. The file lock is held. */
 static bool shares_old_pages(const struct handle *h)
 {
-	return h->keeps_old && h->is_finished && !h->is_outdated &&
+	return h->keeps_old && h->position >= READ_ALL && !h->is_outdated &&
 	       is_view_held(h);
 }
 
@@ -265,9 +266,9 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 	bool fills_old_pages;
 	int err;
 
-	if (handle_is_writable(h) && truncation_is_in_effect(fs, h->inode)) {
+	if (handle_is_writable(h) && truncation_is_in_effect(h->inode)) {
 		entry_revalidate(fs, c, h->inode);
-		if (truncation_is_in_effect(fs, h->inode))
+		if (truncation_is_in_effect(h->inode))
 			return 0;
 	}
 	inode_lock(h->inode);
@@ -308,7 +309,7 @@ static int value_getattr(
 	writer_views = handle_writer_views(n);
 	inode_unlock(n);
 	if (writer_views & inode_view_bit(c->view) &&
-	    truncation_is_in_effect(fs, n)) {
+	    truncation_is_in_effect(n)) {
 		attr.size = 0;
 		may_cache = false;
 	}
@@ -360,15 +361,15 @@ static struct shared_buf *patch(const struct shared_buf *old,
 	return new;
 }
 
-/* Return true if a writer shares h's view, and needs the present size. n->lock
- * is held. */
+/* Return true if a writer shares h's view, and needs the present size. The file
+ * lock is held. */
 static bool shares_view(const struct handle *h)
 {
 	return handle_writer_views(h->inode) & inode_view_bit(h->view);
 }
 
-/* Return true if the reader h stays with the value that ch replaces. n->lock is
- * held. */
+/* Return true if the reader h stays with the value that ch replaces. The file
+ * lock is held. */
 static bool finishes_old_value(const struct handle *h, const struct change *ch)
 {
 	if (ch->mode != REMOTE_REPLACE)
@@ -379,22 +380,39 @@ static bool finishes_old_value(const struct handle *h, const struct change *ch)
 	/* It cannot fetch a removed file later, so only a read in progress is
 	 * worth missing the new value. */
 	if (h->inode->is_removed)
-		return h->was_read && !h->at_end;
+		return h->position != READ_NOTHING && h->position != READ_EOF;
 	return true;
 }
 
-/* Show a new version, or NULL if it is not in memory, to n's handles. Readers
- * of a replaced value finish the old one. The others take that of a removed
- * file now, because it exists only in the snapshots. */
+/* Let a reader of a superseded inode that had moved on to the previous
+ * generation follow this mount's overwrite. The file lock is held. */
+static void follow_overwrite(struct handle *h, const struct change *ch)
+{
+	const uint64_t stored = attr_generation(&h->inode->attr.last);
+
+	if (ch->mode != REMOTE_REPLACE || !ch->body.p || !h->snapshot)
+		return;
+	if (attr_generation(&h->snapshot->attr) == stored - 1 ||
+	    h->own_generation == stored - 1)
+		h->own_generation = stored;
+}
+
+/* Show a new version, or NULL if it is not in memory, to the file's handles.
+ * Readers of a replaced value finish the old one. The others take that of a
+ * removed file now, because it exists only in the snapshots. */
 static void publish(
     struct inode *n, const struct change *ch, struct shared_buf *new)
 {
 	inode_lock(n);
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		const bool is_reader = !handle_is_writable(h);
 
-		if (is_reader && (n->is_superseded || holds_view(h)))
+		if (is_reader && h->inode->is_superseded) {
+			follow_overwrite(h, ch);
+			continue;
+		}
+		if (is_reader && holds_view(h))
 			continue;
 		if (is_reader && finishes_old_value(h, ch)) {
 			h->keeps_old =
@@ -403,7 +421,7 @@ static void publish(
 		}
 		/* A change of a later generation does not concern it. */
 		if (is_reader && !n->is_removed && h->snapshot &&
-		    attr_generation(&h->snapshot->attr) != n->generation)
+		    attr_generation(&h->snapshot->attr) != h->inode->generation)
 			continue;
 		if (new)
 			handle_set_snapshot(h, new);
@@ -443,7 +461,7 @@ static int change_removed(
 	shared_buf_unref(old);
 	if (!new)
 		return TALLY_ENOMEM;
-	attr_cache_set_local(n, &attr);
+	attr_cache_set_removed(fs, n, attr);
 	publish(n, ch, new);
 	shared_buf_unref(new);
 	return 0;
@@ -509,6 +527,10 @@ static int adopt(
 		return tally_fail(&c->msg, TALLY_EACCES,
 		    "another user has just created this file, and its mode does not permit the write");
 	inode_set_ino(fs->inodes, n, theirs.ino);
+	/* The O_TRUNC preceded that file, and so has found nothing. */
+	inode_lock(n);
+	n->file->truncation = (struct file_truncation){0};
+	inode_unlock(n);
 	attr_cache_set(fs, n, &theirs, &c->seen, false);
 	return 0;
 }
@@ -550,7 +572,7 @@ static void report_late_truncation(
 	    "close the file before unlocking");
 
 	inode_lock(n);
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		if (h->truncation != TRUNC_PENDING)
 			continue;
@@ -567,11 +589,11 @@ static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
     struct remote_at *at, struct tally_attr *out)
 {
 	struct remote_setattr s = {.set = REMOTE_SET_SIZE};
-	struct inode_truncated found;
+	struct file_truncation found;
 	int err;
 
 	inode_lock(n);
-	found = n->truncated;
+	found = n->file->truncation;
 	inode_unlock(n);
 	if (!found.revision)
 		return TALLY_EPRECOND;
@@ -613,24 +635,6 @@ static bool can_patch(const struct shared_buf *old, const struct change *ch,
 	return old && old->attr.version + 1 == attr->version;
 }
 
-/* n is another inode of a file that this mount has overwritten. Those of its
- * readers that had moved on to the previous generation follow again. */
-static void follow_overwrite(struct inode *n, void *arg)
-{
-	const uint64_t stored = *(const uint64_t *)arg;
-
-	inode_lock(n);
-	handle_each(h, n)
-	{
-		if (!h->snapshot)
-			continue;
-		if (attr_generation(&h->snapshot->attr) == stored - 1 ||
-		    h->own_generation == stored - 1)
-			h->own_generation = stored;
-	}
-	inode_unlock(n);
-}
-
 /* Cache and publish the version that ch has stored, without reading it back. */
 static void publish_stored(struct fs *fs, struct inode *n,
     const struct change *ch, const struct tally_attr *attr)
@@ -644,9 +648,6 @@ static void publish_stored(struct fs *fs, struct inode *n,
 		new = patch(old, ch, attr);
 	content_cache_put(fs->content, n, new);
 	publish(n, ch, new);
-	if (ch->mode == REMOTE_REPLACE && ch->body.p && !n->is_superseded)
-		inode_each_other(fs->inodes, n, follow_overwrite,
-		    &(uint64_t){attr_generation(attr)});
 	shared_buf_unref(new);
 	shared_buf_unref(old);
 }
@@ -693,29 +694,18 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 	supersedes = replaces &&
 		     (writer ? writer->truncation != TRUNC_NONE : !ch->offset);
 	supersedes |= ch->is_deferred;
-	handle_each(h, n)
-	{
-		if (err && h->truncation == TRUNC_PENDING &&
-		    (!writer || h == writer))
-			h->truncation = TRUNC_REFUSED;
-		else if (!err && h->truncation)
-			h->truncation = supersedes && h != writer
-					    ? TRUNC_SUPERSEDED
-					    : TRUNC_NONE;
-		else
-			continue;
-		h->record->unstored = h->truncation == TRUNC_REFUSED;
-		if (h->truncation == TRUNC_REFUSED)
-			fs->fail_job(fs, h->job, h->job_uid, err);
-	}
-	is_abandoned = n->is_pending && !handle_has_truncation(n);
+	if (err)
+		truncation_refuse(fs, n, writer, err);
+	else
+		truncation_settle(n, writer, supersedes);
+	is_abandoned = n->is_pending && !truncation_is_pending(n);
 	inode_unlock(n);
 	if (is_abandoned)
 		(void)inode_detach(fs->inodes, n, 0);
 }
 
-/* Return true if ch must replace the whole value. writer may be NULL. n->lock
- * is held. */
+/* Return true if ch must replace the whole value. writer may be NULL. The file
+ * lock is held. */
 static bool becomes_replacement(
     struct inode *n, const struct handle *writer, const struct change *ch)
 {
@@ -723,7 +713,7 @@ static bool becomes_replacement(
 	    writer ? writer->truncation : TRUNC_NONE;
 
 	/* A creation or an O_TRUNC is merged with the first change. */
-	if (n->is_pending || handle_has_truncation(n))
+	if (n->is_pending || truncation_is_pending(n))
 		return true;
 	/* The first write failed, so the old value is still there. */
 	if (own == TRUNC_REFUSED)
@@ -809,9 +799,9 @@ static int commit_for(
 	int err;
 
 	inode_lock(n);
-	truncates = handle_has_truncation(n);
+	truncates = truncation_is_pending(n);
 	/* The change is the opener's, even if another user's call stores it. */
-	handle_each(h, n)
+	handle_each_of_file(h, n)
 	{
 		if (h->truncation == TRUNC_PENDING && h->uid != c->uid)
 			writer = caller_begin_deferred(c, h->uid, h->gid);
@@ -839,46 +829,13 @@ static int commit_unless_merged(struct fs *fs, struct caller *c,
 	bool must_commit;
 
 	inode_lock(n);
-	must_commit = !n->is_pending && handle_has_truncation(n);
+	must_commit = !n->is_pending && truncation_is_pending(n);
 	must_commit &= !h || !h->truncation;
 	/* An append would replace a log, and leave its followers behind. */
-	must_commit &=
-	    appends || truncation_is_overtaken(&n->truncated, &n->attr.last);
+	must_commit &= appends || truncation_is_overtaken(
+				      &n->file->truncation, &n->attr.last);
 	inode_unlock(n);
 	return must_commit ? commit_for(fs, c, n, h) : 0;
-}
-
-struct sibling_commit {
-	struct fs *fs;
-	struct caller *c;
-	struct handle *writer;
-	int err;
-};
-
-static void commit_sibling(struct inode *n, void *arg)
-{
-	struct sibling_commit *s = arg;
-
-	if (s->err || !handle_any_is_truncating(n))
-		return;
-	s->err = inode_begin_io(s->c, n);
-	if (s->err)
-		return;
-	s->err = commit_for(s->fs, s->c, n, s->writer);
-	inode_end_io(n);
-}
-
-/* Before a change of n, store the O_TRUNC of its other generations, which would
- * erase it. writer may be NULL. No I/O lock is held. */
-static int commit_siblings(
-    struct fs *fs, struct caller *c, struct inode *n, struct handle *writer)
-{
-	struct sibling_commit s = {.fs = fs, .c = c, .writer = writer};
-
-	/* A replacement overtakes it instead, and remains atomic. */
-	if (!n->is_pending && !(writer && handle_is_truncating(writer)))
-		inode_each_other(fs->inodes, n, commit_sibling, &s);
-	return s.err;
 }
 
 static int value_write(
@@ -887,11 +844,9 @@ static int value_write(
 	struct change ch = {.mode = w->appends ? REMOTE_APPEND : REMOTE_AT,
 	    .offset = w->appends ? 0 : w->offset,
 	    .body = w->bytes};
-	int err = commit_siblings(fs, c, h->inode, h);
+	int err = inode_begin_io(c, h->inode);
 	struct tally_attr attr;
 
-	if (!err)
-		err = inode_begin_io(c, h->inode);
 	if (err)
 		return err;
 	err = commit_unless_merged(fs, c, h->inode, h, w->appends);
@@ -920,15 +875,6 @@ static int value_truncate(
 	return err ? err : change(fs, c, n, NULL, ch, was_removed);
 }
 
-static int value_setattr(struct fs *fs, struct caller *c, struct inode *n,
-    const struct remote_setattr *s)
-{
-	const int err =
-	    s->set & REMOTE_SET_SIZE ? commit_siblings(fs, c, n, NULL) : 0;
-
-	return err ? err : entry_setattr(fs, c, n, s);
-}
-
 static void value_retain(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct shared_buf *current;
@@ -940,7 +886,8 @@ static void value_retain(struct fs *fs, struct caller *c, struct inode *n)
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		if (can_move_on(h, h->was_read ? UINT64_MAX : 0) ||
+		if (can_move_on(
+			h, h->position != READ_NOTHING ? UINT64_MAX : 0) ||
 		    attr_generation(&h->snapshot->attr) ==
 			attr_generation(&current->attr))
 			handle_set_snapshot(h, current);
@@ -1050,8 +997,8 @@ static bool defers_truncation(const struct handle *h)
 	return (h->flags & (O_TRUNC | O_CREAT)) == O_TRUNC;
 }
 
-/* A reader joins a view that shows an old value; a writer ends that. n->lock is
- * held. */
+/* A reader joins a view that shows an old value; a writer ends that. The file
+ * lock is held. */
 static void join_view(struct handle *h)
 {
 	handle_each(other, h->inode)
@@ -1076,14 +1023,8 @@ static int finish_open(
 	if (err)
 		return err;
 	inode_lock(n);
-	h->truncation = truncates ? TRUNC_PENDING : TRUNC_NONE;
-	h->record->unstored = truncates;
 	if (truncates) {
-		n->truncated = (struct inode_truncated){
-		    .revision = n->is_pending ? 0 : n->attr.last.revision,
-		    .generation = attr_generation(&n->attr.last),
-		    .size = n->attr.last.size,
-		    .mtime_ns = n->attr.last.mtime_ns};
+		truncation_begin(h);
 		n->kernel.outdated_views |=
 		    handle_writer_views(n) & ~inode_view_bit(h->view);
 	}
@@ -1144,7 +1085,7 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 
 const struct inode_ops value_ops = {
     .getattr = value_getattr,
-    .setattr = value_setattr,
+    .setattr = entry_setattr,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .choose_view = value_choose_view,
