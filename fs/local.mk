@@ -14,6 +14,8 @@ libfs_a_SOURCES = \
 	fs/blob/pages.h \
 	fs/blob/pending.c \
 	fs/blob/pending.h \
+	fs/blob/position.c \
+	fs/blob/position.h \
 	fs/blob/ranges.c \
 	fs/blob/ranges.h \
 	fs/blob/read.c \
@@ -40,6 +42,8 @@ libfs_a_SOURCES = \
 	fs/core/inode.h \
 	fs/core/inode_hash.c \
 	fs/core/inode_hash.h \
+	fs/core/overwrite.c \
+	fs/core/overwrite.h \
 	fs/core/file.c \
 	fs/core/file.h \
 	fs/core/truncation.c \
@@ -70,6 +74,8 @@ libfs_a_SOURCES = \
 	fs/fuse/read_order.h \
 	fs/kv/directory.c \
 	fs/kv/directory.h \
+	fs/kv/cut.c \
+	fs/kv/cut.h \
 	fs/kv/entry.c \
 	fs/kv/entry.h \
 	fs/kv/prefetch.c \
@@ -114,6 +120,8 @@ libfs_a_SOURCES = \
 	fs/util/read_plan.h \
 	fs/util/shared_buf.c \
 	fs/util/shared_buf.h \
+	fs/util/process.c \
+	fs/util/process.h \
 	fs/util/signals.c \
 	fs/util/signals.h \
 	fs/util/tree.c \

@@ -14,6 +14,7 @@
 #include "fs/blob/edits.h"
 #include "fs/blob/incomplete.h"
 #include "fs/blob/pages.h"
+#include "fs/blob/position.h"
 #include "fs/blob/reader.h"
 #include "fs/blob/chunk_keepalive.h"
 #include "fs/blob/transfer.h"
@@ -22,6 +23,7 @@
 #include "fs/core/removals.h"
 #include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
+#include "fs/kv/cut.h"
 #include "fs/kv/entry.h"
 #include "fs/supervisor/supervisor.h"
 
@@ -30,6 +32,10 @@ enum {
 	/* The kernel splits a write into pieces of at least this size. */
 	SHORT_WRITE_LIMIT = FS_IO_BLOCK - FS_BLOCK,
 	BUFFER_UNIT = 1024, /* divides the buffers of stdio, tar and gzip */
+	/* The pause that ends a burst of lines. It doubles with each burst, or
+	 * a busy logger would fill the disks with a commit for every line. */
+	BURST_MIN_MS = 100,
+	BURST_MAX_MS = 800,
 };
 
 /* An inode can change its file, so these numbers are unique in the process. */
@@ -245,8 +251,7 @@ static void install_current(
 	inode_unlock(n);
 }
 
-/* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
-static int load(
+int blob_load(
     struct fs *fs, struct caller *c, struct inode *n, enum verify verify)
 {
 	uint64_t grants = fs->grants;
@@ -289,7 +294,7 @@ static void end_edits(struct inode *n)
 
 	blob_set_dirty(n, false);
 	edits_reset(&b->edits);
-	b->is_replacement = false;
+	b->is_replacement = b->has_lines = false;
 	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	settle_truncations(n);
@@ -316,8 +321,8 @@ static void blob_discard(struct fs *fs, struct inode *n)
 	drop_changes(fs, n);
 }
 
-/* A removed blob lives on in its pending upload, whose chunks must not be
- * collected. */
+/* A removed or refused blob lives on in its pending upload, whose chunks must
+ * not be collected. */
 static void retain_chunks(struct fs *fs, struct caller *c, struct blob *b)
 {
 	struct blob_list list;
@@ -406,6 +411,8 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return TALLY_ESTALE;
 	if (err)
 		fs->unlimited_ms = 0;
+	if (c->is_job && (err == TALLY_EFULL || err == TALLY_EQUOTA))
+		retain_chunks(fs, &(struct caller){.is_job = true}, b);
 	b->has_failed = err && !n->is_removed;
 	if (b->has_failed)
 		return b->is_in_doubt && err != TALLY_EINTR ? TALLY_EUNKNOWN
@@ -414,14 +421,18 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		end_edits(n);
 		(void)kernel_attr_recall(fs, n);
 	}
+	if (!blob_count_writers(n))
+		drop_pending(b);
 	return entry_commit_batch(fs, c, n);
 }
 
 /* Commit for a system call that tells h's user whether the data is stored. */
-static int settle(struct fs *fs, struct caller *c, struct handle *h)
+static int settle(
+    struct fs *fs, struct caller *c, struct handle *h, bool is_sync)
 {
 	const struct blob_file *f = h->data;
-	int err = writeback_settle(fs, c, h->inode);
+	int err = is_sync ? writeback_settle(fs, c, h->inode)
+			  : writeback_close(fs, c, h->inode);
 
 	return !err && f->has_lost ? fail_removed(c) : err;
 }
@@ -432,7 +443,7 @@ static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
 
 	if (err)
 		return err;
-	err = settle(fs, c, h);
+	err = settle(fs, c, h, true);
 	inode_end_io(h->inode);
 	return err;
 }
@@ -501,7 +512,7 @@ static int prepare_edits(struct fs *fs, struct caller *c, struct inode *n)
 			   !transfer_run(&q.transfer, c);
 	} else { /* both requests in one round trip */
 		transfer_start(&q.transfer);
-		err = load(fs, c, n, VERIFY_QUORUM);
+		err = blob_load(fs, c, n, VERIFY_QUORUM);
 		is_known = !err && !transfer_wait(&q.transfer, c);
 		transfer_stop(&q.transfer);
 	}
@@ -542,6 +553,38 @@ static bool has_only_truncation(const struct blob *b)
 	/* Nothing has been written since, and the file has not grown. */
 	return !b->edits.written.count && !b->edits.appends &&
 	       !b->edits.min_size;
+}
+
+bool blob_has_late_truncation(struct inode *n)
+{
+	return has_only_truncation(blob_of(n)) && n->file->truncation.content;
+}
+
+static bool blob_is_unchecked(struct inode *n)
+{
+	return blob_of(n)->has_lines || blob_has_late_truncation(n);
+}
+
+/* Have a late truncation stored as a change in place, which followers see. */
+static void keep_followers(struct inode *n)
+{
+	if (blob_has_late_truncation(n) && !blob_of(n)->commit_id[0])
+		blob_of(n)->is_replacement = false;
+}
+
+/* Store a late truncation, unless the write w through h takes its place. */
+static int commit_unless_merged(struct fs *fs, struct caller *c,
+    struct handle *h, const struct file_write *w)
+{
+	struct inode *n = h->inode;
+
+	if (!blob_has_late_truncation(n))
+		return 0;
+	if (handle_is_truncating(h) ? !cut_precedes_write(fs, c, h)
+				    : !w->appends)
+		return 0;
+	keep_followers(n);
+	return writeback_commit(fs, c, n);
 }
 
 static int write_pending(
@@ -602,7 +645,7 @@ static void blob_refuse(struct fs *fs, struct handle *h, int err)
 	bool is_wanted;
 
 	incomplete_add(fs->incomplete, n->ino, INCOMPLETE_REFUSED, b->base);
-	if (!has_only_truncation(b))
+	if (!has_only_truncation(b) || !handle_is_truncating(h))
 		return;
 	/* As in keys/, a refused first write cancels only its own O_TRUNC. */
 	inode_lock(n);
@@ -624,14 +667,12 @@ static bool is_short(const struct file_write *w)
 	return len % BUFFER_UNIT || w->bytes.p[len - 1] == '\n';
 }
 
-/* Return true if w is to be stored before it returns (blob.h). */
-static bool is_write_through(const struct handle *h, const struct file_write *w)
+/* Return true if w may come from a shell, which ignores close(2). */
+static bool is_line(const struct handle *h, const struct file_write *w)
 {
 	const struct blob_file *f = h->data;
 
-	if (h->flags & (O_SYNC | O_DSYNC))
-		return true;
-	if (!is_short(w) || tally_clock_mono_ms() < f->busy_until_ms)
+	if (!is_short(w))
 		return false;
 	/* With `set -C` or `<>`, a redirection has neither flag. */
 	return w->appends || h->flags & O_TRUNC || f->was_closed;
@@ -654,20 +695,53 @@ static int store_alone(struct fs *fs, struct caller *c, struct handle *h)
 	return err;
 }
 
-/* Store the write that has just been buffered, if it must not wait. */
+/* Store the write that has just been buffered, before it returns. */
+static int write_through(
+    struct fs *fs, struct caller *c, struct handle *h, bool is_alone)
+{
+	const bool is_sync = h->flags & (O_SYNC | O_DSYNC);
+	int err;
+
+	c->is_short_write = true;
+	if (is_alone)
+		return store_alone(fs, c, h);
+	err = settle(fs, c, h, is_sync);
+	/* It cannot be separated from earlier lines, and is stored with them.
+	 */
+	return h->inode->file->deferred.is_postponed ? 0 : err;
+}
+
+/* Leave the line that h has just written to the end of its burst. */
+static void buffer_line(struct fs *fs, struct handle *h)
+{
+	struct blob_file *f = h->data;
+	const tally_msec pause_ms =
+	    tally_clock_mono_ms() - (f->busy_until_ms - WRITEBACK_IDLE_MS);
+
+	if (pause_ms > f->burst_ms)
+		f->burst_ms = MIN(2 * f->burst_ms, (tally_msec)BURST_MAX_MS);
+	blob_of(h->inode)->has_lines = true;
+	writeback_hasten(fs, h->inode, f->burst_ms);
+}
+
+/* Store the write that has just been buffered, if it must not wait (blob.h). */
 static int finish_write(struct fs *fs, struct caller *c, struct handle *h,
     const struct file_write *w, bool is_alone)
 {
 	struct blob_file *f = h->data;
+	const bool is_busy = tally_clock_mono_ms() < f->busy_until_ms;
 	int err = 0;
 
 	if (w->appends)
 		h->record->last_append = c->request;
-	if (is_write_through(h, w)) {
-		c->is_short_write = true;
-		err = is_alone ? store_alone(fs, c, h) : settle(fs, c, h);
+	if (!is_busy)
+		f->burst_ms = BURST_MIN_MS;
+	if (h->flags & (O_SYNC | O_DSYNC) || (is_line(h, w) && !is_busy)) {
+		err = write_through(fs, c, h, is_alone);
 	} else if (w->done && !h->inode->is_removed) {
 		blob_of(h->inode)->is_owed = true;
+		if (is_line(h, w))
+			buffer_line(fs, h);
 	}
 	if (!err && is_short(w))
 		f->busy_until_ms = tally_clock_mono_ms() + WRITEBACK_IDLE_MS;
@@ -690,11 +764,10 @@ static int blob_write(
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	err = begin_change(fs, c, n);
+	err = commit_unless_merged(fs, c, h, w);
+	if (!err)
+		err = begin_change(fs, c, n);
 	is_alone = !b->is_dirty;
-	/* A log that continues after another's O_TRUNC keeps its followers. */
-	if (!err && w->appends && !h->truncation && has_only_truncation(b))
-		b->is_replacement = false;
 	may_grow = !err && !w->is_mapping; /* the kernel serializes these */
 	if (may_grow)
 		pages_begin_write(n, pages, pending_size(b->pending));
@@ -715,6 +788,24 @@ static int blob_write(
 	return err;
 }
 
+/* Changes keep the base from advancing, but an O_TRUNC must find the newest
+ * version. */
+static int load_found(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct shared_buf *new;
+	struct tally_attr attr;
+	int err;
+
+	attr_cache_last(n, &attr);
+	if (!blob_of(n)->is_dirty || n->is_removed ||
+	    attr_is_same_version(&attr, &blob_of(n)->base->attr))
+		return 0;
+	err = blob_fetch_list(fs, c, n, VERIFY_NOTHING, &new);
+	if (!err)
+		blob_set_base(n, new, false);
+	return err;
+}
+
 /* Replace the pending upload, including any changes, by an empty one. */
 static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 {
@@ -722,12 +813,14 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 	int err = entry_has_batch(n) ? writeback_commit(fs, c, n) : 0;
 
 	if (!err)
+		err = load_found(fs, c, n);
+	if (!err)
 		err = writeback_add(fs, c, n);
 	if (err)
 		return err;
 	blob_shrink(fs, n, b->pending ? b->pending : pending_of_base(fs, b), 0);
 	b->pending = pending_new(fs->remote, &(struct blob_list){0});
-	b->has_failed = b->is_owed = b->is_in_doubt = false;
+	b->has_failed = b->has_lines = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
 	if (!has_only_truncation(b)) /* earlier replacements lose their data */
@@ -784,8 +877,8 @@ static bool has_outdated_base(const struct inode *n, const struct blob *b)
 	return b->base->attr.revision < n->attr.last.revision;
 }
 
-/* Like load(), but without a request if the feed shows no change up to the last
- * lock. A database takes a lock for every query. */
+/* Like blob_load(), but without a request if the feed shows no change up to the
+ * last lock. A database takes a lock for every query. */
 static int load_if_changed(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct shared_buf *base = blob_of(n)->base;
@@ -794,7 +887,7 @@ static int load_if_changed(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (!base || !attr_cache_get(fs, n, &unused) ||
 	    !attr_cache_was_current(fs, n, &base->attr, fs->granted_revision))
-		return load(fs, c, n, VERIFY_NOTHING);
+		return blob_load(fs, c, n, VERIFY_NOTHING);
 	install_current(fs, n, shared_buf_ref(base), grants);
 	return 0;
 }
@@ -844,16 +937,21 @@ int blob_update(
 	return n->is_removed ? 0 : err;
 }
 
+static void blob_advance(struct fs *fs, struct handle *h)
+{
+	struct blob *b = h->inode->file->data;
+
+	b->locked_revision = remote_seen_revision(fs->remote);
+	h->is_outdated = true;
+	shared_buf_unref(h->snapshot);
+	h->snapshot = NULL;
+	b->grants = 0; /* so that the next call loads the base for it */
+}
+
 static void blob_refresh(struct fs *fs, struct caller *c, struct handle *locked)
 {
-	struct blob *b = blob_of(locked->inode);
-
 	inode_lock(locked->inode);
-	b->locked_revision = remote_seen_revision(fs->remote);
-	locked->is_outdated = true;
-	shared_buf_unref(locked->snapshot);
-	locked->snapshot = NULL;
-	b->grants = 0; /* so that the next call loads the base for it */
+	blob_advance(fs, locked);
 	inode_unlock(locked->inode);
 	entry_revalidate(fs, c, locked->inode);
 }
@@ -870,10 +968,8 @@ static int commit_on_close(
 	if (has_only_truncation(blob_of(n)) && !entry_has_batch(n) &&
 	    (!handle_is_truncating(h) || !is_release))
 		return 0;
-	/* An O_TRUNC without a write is a truncation, which followers see. */
-	if (has_only_truncation(blob_of(n)) && !blob_of(n)->commit_id[0])
-		blob_of(n)->is_replacement = false;
-	return settle(fs, c, h);
+	keep_followers(n);
+	return settle(fs, c, h, false);
 }
 
 static int blob_flush(
@@ -920,10 +1016,9 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 	if (err)
 		return err;
 	if (is_due_at_release(h))
-		err = commit_on_close(fs, c, h, true);
-	if (n->is_removed
-		? file_count_opens(n) == 1
-		: blob_count_writers(n) == 1 && (err || !b->is_dirty)) {
+		(void)commit_on_close(fs, c, h, true);
+	if (n->is_removed ? file_count_opens(n) == 1
+			  : blob_count_writers(n) == 1 && !b->is_dirty) {
 		blob_discard(fs, n);
 		writeback_remove(fs, n);
 		(void)kernel_attr_recall(fs, n);
@@ -1011,7 +1106,7 @@ static bool has_unverified_path(const struct caller *c, const struct handle *h)
 	       entry_must_verify_path(c, h->inode);
 }
 
-/* Like load(), but also verify n's path, and give the reader the head of
+/* Like blob_load(), but also verify n's path, and give the reader the head of
  * content that the kernel cannot have cached yet. */
 static int load_named(
     struct fs *fs, struct caller *c, struct inode *n, struct reader *reader)
@@ -1079,7 +1174,7 @@ static int open_version(
 	if (needs_list(c, h, &attr))
 		err = has_unverified_path(c, h)
 			  ? load_named(fs, c, n, reader)
-			  : load(fs, c, n, VERIFY_NOTHING);
+			  : blob_load(fs, c, n, VERIFY_NOTHING);
 	else if (b->is_dirty && !n->is_removed &&
 		 (h->flags & O_ACCMODE) != O_WRONLY)
 		try_update_base(fs, c, n);
@@ -1093,10 +1188,21 @@ static int open_version(
 	err = begin_replacement(fs, c, n);
 	if (!err) {
 		inode_lock(n);
-		truncation_begin(h);
+		truncation_begin(h, b->base);
 		inode_unlock(n);
 	}
 	return err;
+}
+
+static void begin_reading(struct handle *h, const struct blob *b)
+{
+	const struct shared_buf *list = h->snapshot ? h->snapshot : b->base;
+	const uint64_t size =
+	    b->is_dirty && !h->snapshot ? b->size : list->attr.size;
+
+	h->record->resume_point = list->attr.revision;
+	position_open(h, size);
+	kernel_attr_cover_overwrite(h, size);
 }
 
 static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
@@ -1132,10 +1238,8 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		    cached->paged_generation == b->generation && !h->snapshot;
 		if (handle_is_writable(h))
 			h->record->resume_point = 0;
-		else if (h->snapshot)
-			h->record->resume_point = h->snapshot->attr.revision;
 		else
-			h->record->resume_point = b->base->attr.revision;
+			begin_reading(h, b);
 		h->record->unstored = b->is_dirty && handle_is_writable(h);
 		handle_attach(h);
 	}
@@ -1160,7 +1264,9 @@ const struct inode_ops blob_ops = {
     .truncate = blob_truncate,
     .commit = blob_commit,
     .discard = blob_discard,
+    .is_unchecked = blob_is_unchecked,
     .retain = blob_retain,
     .check_complete = blob_check_complete,
     .refresh = blob_refresh,
+    .advance = blob_advance,
 };

@@ -12,13 +12,14 @@
  *
  * Shells ignore the result of close(2), so a descriptor that may be a
  * redirection also commits within its first short write. For `echo`, that only
- * moves the commit from the close. Further writes are buffered, until the next
- * close or a pause in which the timer would have committed them.
+ * moves the commit from the close. Its further *lines* are buffered, until the
+ * next close or a long pause. They are committed soon after each burst, and are
+ * postponed rather than discarded if a close fails (core/writeback.h).
  *
  * Read-only handles use the kernel's page cache, which it drops when the size
- * or mtime changes. They share the committed version too, until another client
- * replaces the blob (core/inode.h); without a writer, each then keeps the old
- * chunk list as its snapshot, whose chunks chunk_keepalive.h protects. pages.h
+ * or mtime changes. They share the committed version too. If they need content
+ * that another client replaces (core/overwrite.h), each keeps the old chunk
+ * list as its snapshot, whose chunks chunk_keepalive.h protects. pages.h
  * explains how the page cache follows a change of the size.
  */
 #ifndef TALLY_FS_BLOB_BLOB_H

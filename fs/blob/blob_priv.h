@@ -32,7 +32,8 @@ struct blob {
 	uint64_t size_max;     /* ... and the quota allowed this size */
 	bool is_at_churn_limit; /* ... or no growth at all */
 	bool has_failed;
-	bool is_owed; /* the edits were accepted before a removal was known */
+	bool has_lines; /* the edits include a shell's; see blob.h */
+	bool is_owed;   /* the edits were accepted before a removal was known */
 	bool is_in_doubt;    /* an attempt to commit them may have succeeded */
 	bool is_replacement; /* the edits began with O_TRUNC */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
@@ -44,6 +45,7 @@ struct blob {
 struct blob_inode {
 	struct pages pages;
 	_Atomic uint64_t paged_generation; /* content of the page cache */
+	bool has_program; /* in those pages; protected by the file lock */
 	uint64_t opened_generation; /* at the last load_named(); I/O lock */
 };
 
@@ -51,12 +53,14 @@ struct blob_inode {
 struct blob_file {
 	struct reader *reader;
 	struct chunk_keepalive_entry retained;
-	uint64_t generation; /* when it was opened */
+	uint64_t generation;  /* when it was opened */
+	uint64_t tail_offset; /* owned by position.c */
 
 	/* Protected by the I/O lock. */
 	bool has_lost;            /* writes, to a removal */
 	bool was_closed;          /* in a copy, as by a shell after dup2(2) */
 	tally_msec busy_until_ms; /* short writes are buffered until then */
+	tally_msec burst_ms;      /* a pause this long ends a burst of them */
 };
 
 /* --- blob.c, getattr.c and read.c; these take the locks that they need */
@@ -84,6 +88,9 @@ int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 /* Get a reference to the current chunk list. TALLY_ESTALE if n is removed. */
 int blob_fetch_list(struct fs *fs, struct caller *c, struct inode *n,
     enum verify verify, struct shared_buf **out) TALLY_MUST_CHECK;
+/* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
+int blob_load(struct fs *fs, struct caller *c, struct inode *n,
+    enum verify verify) TALLY_MUST_CHECK;
 /* Make new the base, taking over the reference to it. */
 void blob_set_base(
     struct inode *n, struct shared_buf *new, bool has_new_content);
@@ -95,6 +102,9 @@ int blob_set_base_to_list(struct inode *n, const struct blob_list *list,
     const struct tally_attr *attr);
 /* Record that the pending upload has changed, or that it equals the base. */
 void blob_set_dirty(struct inode *n, bool is_dirty);
+
+/* Return true if the edits are an O_TRUNC that no write has followed. */
+bool blob_has_late_truncation(struct inode *n);
 
 /* --- commit.c, with the I/O lock held */
 

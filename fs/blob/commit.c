@@ -6,13 +6,16 @@
 
 #include "fs/blob/blob_priv.h"
 
+#include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
 
 #include "fs/blob/chunk_list.h"
 #include "fs/blob/incomplete.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
+#include "fs/kv/cut.h"
 #include "fs/kv/entry.h"
 
 enum {
@@ -29,6 +32,14 @@ int commit_rebase(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (err)
 		return err;
+	/* Postponed writes are older than that change, and must not hit it. */
+	if (n->file->deferred.is_postponed && b->edits.written.count &&
+	    !chunk_list_eq(b->base, new)) {
+		shared_buf_unref(new);
+		err = tally_fail(&c->msg, TALLY_EIO,
+		    "another client changed this blob before the data written to it could be stored");
+		return err;
+	}
 	if (!chunk_list_eq(b->base, new)) {
 		struct blob_list list = chunk_list_of(new);
 		struct pending *d = pending_new(fs->remote, &list);
@@ -50,13 +61,47 @@ int commit_rebase(struct fs *fs, struct caller *c, struct inode *n)
 	return 0;
 }
 
+/* Store a late truncation if that shows what other clients have written. */
+static int update_truncation(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct caller probe = *c;
+	bool has_remainder;
+
+	entry_revalidate(fs, &probe, n);
+	inode_lock(n);
+	has_remainder =
+	    truncation_remainder(n) ||
+	    truncation_is_overtaken(&n->file->truncation, &n->attr.last);
+	inode_unlock(n);
+	return has_remainder ? writeback_commit(fs, c, n) : 0;
+}
+
+/* Let a reader see other clients' changes, with or without postponed writes. */
+static int update_postponed(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	int err = b->commit_id[0] ? 0 : commit_rebase(fs, c, n);
+
+	if (err != TALLY_EIO)
+		return err;
+	writeback_report(fs, c, n, err);
+	writeback_discard(fs, n, err);
+	return blob_load(fs, c, n, VERIFY_NOTHING);
+}
+
 int commit_update_base(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	const uint64_t grants = fs->grants;
 	const bool is_empty = b->edits.truncates && !b->edits.truncated_size;
-	int err = b->commit_id[0] || is_empty ? 0 : commit_rebase(fs, c, n);
+	int err = 0;
 
+	if (blob_has_late_truncation(n))
+		err = update_truncation(fs, c, n);
+	else if (n->file->deferred.is_postponed)
+		err = update_postponed(fs, c, n);
+	else if (!b->commit_id[0] && !is_empty)
+		err = commit_rebase(fs, c, n);
 	inode_lock(n);
 	b->grants = err ? b->grants : grants;
 	inode_unlock(n);
@@ -126,10 +171,34 @@ static bool leaves_outcome_open(int err)
 	}
 }
 
+/* Before repeating a commit of unknown outcome, check that it cannot be applied
+ * twice. Otherwise discard the changes, and return TALLY_EUNKNOWN. */
+static int check_repeatable(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	struct shared_buf *now;
+	int err = remote_check_repeatable(fs->remote, c, b->sent_ms);
+
+	if (err != TALLY_ENODATA)
+		return err;
+	err = blob_fetch_list(fs, c, n, VERIFY_QUORUM, &now);
+	if (err)
+		return err;
+	b->is_in_doubt = now != b->base;
+	shared_buf_unref(now);
+	if (!b->is_in_doubt) { /* the blob has not changed */
+		b->commit_id[0] = '\0';
+		return 0;
+	}
+	writeback_discard(fs, n, TALLY_EUNKNOWN);
+	return TALLY_EUNKNOWN;
+}
+
 static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
-	bool replaces = b->edits.truncates && !b->edits.truncated_size;
+	bool replaces = b->edits.truncates && !b->edits.truncated_size &&
+			!blob_has_late_truncation(n);
 	struct remote_commit m = {.in_place = !b->is_replacement,
 	    .id = b->commit_id,
 	    .attempts = &b->attempts};
@@ -141,8 +210,8 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	if (!is_stored_empty(b) || !pending_inline(b->pending, &m))
 		err = upload(fs, c, n, &m.list);
 	m.revision = replaces ? 0 : b->base->attr.revision;
-	if (!err && b->is_in_doubt && remote_patience_ms(fs->remote))
-		err = writeback_check_repeatable(fs, c, n, b->sent_ms);
+	if (!err && b->is_in_doubt)
+		err = check_repeatable(fs, c, n);
 	if (!err)
 		err = entry_address(fs, n, NULL, &at);
 	if (err)
@@ -171,6 +240,92 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	return entry_check(fs, c, n, &at, err);
 }
 
+/* --- conflicts */
+
+/* Set *out to whether the content "all" begins with the version "found". */
+static int compare_start(struct fs *fs, struct caller *c,
+    const struct blob_list *found, const struct blob_list *list,
+    struct pending *all, bool *out)
+{
+	const uint64_t whole = found->size / BLOB_CHUNK;
+	const size_t len = found->size % BLOB_CHUNK;
+	struct tally_buf before = tally_buf(BLOB_CHUNK),
+			 now = tally_buf(BLOB_CHUNK);
+	struct pending *old;
+	int err;
+
+	*out = !whole ||
+	       memcmp(found->hashes, list->hashes, whole * BLOB_HASH_LEN) == 0;
+	if (!*out || !len)
+		return 0;
+	old = pending_new(fs->remote, found);
+	err = pending_read(old, c, whole * BLOB_CHUNK, len, &before);
+	if (!err)
+		err = pending_read(all, c, whole * BLOB_CHUNK, len, &now);
+	*out = tally_bytes_eq(tally_buf_bytes(&before), tally_buf_bytes(&now));
+	pending_free(old);
+	tally_buf_fini(&before);
+	tally_buf_fini(&now);
+	return err;
+}
+
+/* Make the newest version the base of a late truncation, and the buffer what is
+ * to remain of it (kv/cut.h). *out_is_needed is false if that is all of it. */
+static int rebase_truncation(struct fs *fs, struct caller *c, struct inode *n,
+    bool is_first, bool *out_is_needed)
+{
+	const struct file_truncation *t = &n->file->truncation;
+	const struct blob_list found = chunk_list_of(t->content);
+	struct edits later = {.appends = true, .append_offset = found.size};
+	struct blob *b = blob_of(n);
+	struct pending *rest;
+	struct shared_buf *new;
+	struct blob_list list;
+	int err = blob_fetch_list(fs, c, n, VERIFY_QUORUM, &new);
+
+	if (err)
+		return err;
+	list = chunk_list_of(new);
+	rest = pending_new(fs->remote, &list);
+	*out_is_needed = found.size &&
+			 !truncation_is_overtaken(t, &new->attr) &&
+			 !(is_first && cut_was_done(fs, c, n, &new->attr));
+	if (*out_is_needed)
+		err = compare_start(fs, c, &found, &list, rest, out_is_needed);
+	if (!err && *out_is_needed) {
+		struct pending *all = rest;
+
+		rest = pending_new(fs->remote, &(struct blob_list){0});
+		err = edits_rebase(&later, c, all, rest);
+		pending_free(all);
+	}
+	if (err) {
+		pending_free(rest);
+		shared_buf_unref(new);
+		return err;
+	}
+	pending_free(b->pending);
+	b->pending = rest;
+	/* Other late truncations must see that their bytes have moved. */
+	b->is_replacement |= pending_size(rest) > 0;
+	blob_set_dirty(n, true);
+	blob_set_base(n, new, false);
+	return 0;
+}
+
+static int commit_again(
+    struct fs *fs, struct caller *c, struct inode *n, bool is_first)
+{
+	bool is_needed = true;
+	int err;
+
+	if (blob_has_late_truncation(n))
+		err = rebase_truncation(fs, c, n, is_first, &is_needed);
+	else
+		err = commit_rebase(fs, c, n);
+	return err || !is_needed ? err : try_commit(fs, c, n);
+}
+
 int commit_pending(struct fs *fs, struct caller *c, struct inode *n)
 {
 	tally_msec until = tally_clock_mono_ms() + CONFLICTS_MS +
@@ -187,9 +342,7 @@ int commit_pending(struct fs *fs, struct caller *c, struct inode *n)
 					 (MIN(conflicts,
 					      (unsigned)BACKOFF_STEPS) *
 					     BACKOFF_STEP_US)));
-		err = commit_rebase(fs, c, n);
-		if (!err)
-			err = try_commit(fs, c, n);
+		err = commit_again(fs, c, n, conflicts == 0);
 	}
 	return err;
 }

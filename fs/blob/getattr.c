@@ -8,6 +8,7 @@
 
 #include "fs/blob/chunk_list.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/overwrite.h"
 #include "fs/kv/entry.h"
 #include "fs/util/invalidation_map.h"
 
@@ -56,6 +57,10 @@ int blob_getattr(
 	if (err)
 		return err;
 	err = blob_update(fs, c, n, true);
+	if (!err && c->is_getattr && n->is_superseded) {
+		overwrite_release_idle(fs, c, n);
+		err = blob_update(fs, c, n, true);
+	}
 	if (err && err != TALLY_ESTALE)
 		return err;
 	if (entry_get_kept(c, n, &attr)) {

@@ -5,7 +5,9 @@
 #include "fs/blob/blob_priv.h"
 
 #include "fs/blob/chunk_list.h"
+#include "fs/blob/position.h"
 #include "fs/blob/reader.h"
+#include "fs/core/overwrite.h"
 
 static int read_base(struct caller *c, struct handle *h, uint64_t offset,
     size_t len, struct file_data *out)
@@ -79,11 +81,23 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 int blob_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
-	int err = read_once(fs, c, h, offset, len, out);
+	const bool is_reader = !handle_is_writable(h);
+	int err;
 
-	if (err != TALLY_EACCES)
-		return err;
-	err = blob_renew_grants(fs, c, h->inode);
-	tally_buf_reset(&out->buf);
-	return err ? err : read_once(fs, c, h, offset, len, out);
+	/* The kernel's reads of pages have been preceded by a GETATTR. */
+	if (is_reader && !h->uses_pages && !c->fills_pages)
+		overwrite_release_idle(fs, c, h->inode);
+	if (is_reader)
+		position_begin_read(h, offset, len);
+	err = read_once(fs, c, h, offset, len, out);
+	if (err == TALLY_EACCES) {
+		err = blob_renew_grants(fs, c, h->inode);
+		tally_buf_reset(&out->buf);
+		if (!err)
+			err = read_once(fs, c, h, offset, len, out);
+	}
+	if (!err && is_reader && offset == 0)
+		position_see_head(
+		    h, out->shared ? out->bytes : tally_buf_bytes(&out->buf));
+	return err;
 }

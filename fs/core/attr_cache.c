@@ -10,6 +10,7 @@
 #include "fs/core/handle.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/overwrite.h"
 #include "fs/util/invalidation_map.h"
 
 /* The kernel rounds a timeout up by as much as two ticks. */
@@ -123,22 +124,6 @@ uint64_t attr_generation(const struct tally_attr *attr)
 	return attr->create_revision * TALLY_GENERATIONS + attr->generation;
 }
 
-/* Return true if a replacement from elsewhere changes n in place. Its readers
- * must follow the writer's size, and with a second inode, tail -F would show
- * the new content twice. Without readers, that inode protects later ones.
- * The file lock is held. */
-static bool is_replaced_in_place(struct inode *n)
-{
-	bool has_reader = false, has_writer = false;
-
-	handle_each(h, n)
-	{
-		has_reader |= !handle_is_writable(h);
-		has_writer |= handle_is_writable(h) && !h->truncation;
-	}
-	return has_reader && has_writer;
-}
-
 /* Adopt attr's generation or mark n as superseded, and return true if either
  * was necessary. */
 static bool track_generation(struct inode *n, const struct tally_attr *attr)
@@ -153,7 +138,10 @@ static bool track_generation(struct inode *n, const struct tally_attr *attr)
 	if (n->generation && attr->revision < a->last.revision)
 		return false;
 	if (!n->generation || n->file->is_replacing ||
-	    is_replaced_in_place(n)) {
+	    !overwrite_supersedes(n)) {
+		if (n->generation && !n->file->is_replacing &&
+		    attr->size > a->last.size)
+			n->kernel.short_views = UINT64_MAX;
 		n->generation = attr_generation(attr);
 		a->generation_revision = attr->revision;
 	} else {
@@ -201,6 +189,8 @@ static bool store(struct fs *fs, struct inode *n, const struct tally_attr *attr,
 			a->generation_revision = attr->revision;
 		a->last = *attr;
 		a->seen = *seen;
+		if (n->is_superseded)
+			overwrite_update(n, false);
 	}
 	inode_unlock(n);
 	if (has_moved_on)

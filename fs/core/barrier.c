@@ -9,6 +9,7 @@
 #include "base/thread.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/overwrite.h"
 #include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
 #include "fs/util/invalidation_map.h"
@@ -144,7 +145,7 @@ static bool may_be_protected(const struct handle *h, const void *arg)
 
 	if (uid != BARRIER_ANY_USER && h->uid != uid && h->uid != 0)
 		return false;
-	return !handle_reads_old_generation(h);
+	return !handle_reads_old_generation(h) || overwrite_awaits_barrier(h);
 }
 
 struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid)

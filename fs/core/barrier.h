@@ -47,7 +47,7 @@ typedef bool barrier_select_fn(const struct handle *h, const void *arg);
 struct barrier_file *barrier_select_files(
     struct fs *fs, barrier_select_fn *is_selected, const void *arg);
 /* The same for the files that a lock of this user may protect: those that it or
- * root has opened, unless the descriptor keeps replaced content. */
+ * root has opened, unless the descriptor is using replaced content. */
 struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid);
 #define BARRIER_ANY_USER UINT32_MAX
 

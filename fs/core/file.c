@@ -88,6 +88,7 @@ static void file_put(struct file *f, const struct inode_ops *ops)
 	if (!is_last)
 		return;
 	tally_assert(list_empty(&f->handles));
+	shared_buf_unref(f->truncation.content);
 	if (f->data)
 		ops->free_file(f->data);
 	free(f);

@@ -41,6 +41,7 @@ struct file_deferred {
 	uint64_t job;
 	uint32_t job_uid;
 	bool has_several_writers; /* users, as with a shared descriptor */
+	bool is_postponed; /* they have outlasted a failed close or unlock */
 };
 
 /* Owned by kv/entry.c. */
@@ -50,13 +51,17 @@ struct file_batch {
 	struct remote_setattr changes;
 };
 
-/* The version that the latest O_TRUNC found. Owned by truncation.c. */
+/* The version that the latest O_TRUNC found. Owned by truncation.c, and changed
+ * with both locks held. */
 struct file_truncation {
 	uint64_t revision; /* 0 = the file was not stored yet */
+	uint64_t version;
 	uint64_t generation;
 	uint64_t size;
 	int64_t mtime_ns;
-	bool has_outlasted_lock; /* that covered the open (writeback.h) */
+	struct shared_buf
+	    *content; /* a value or chunk list; NULL = not at hand */
+	bool is_owed; /* a value's could not be stored, and awaits the timer */
 };
 
 struct file {

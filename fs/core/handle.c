@@ -21,6 +21,7 @@ static struct handle *handle_new(
 	h->flags = record->flags;
 	h->appends = record->flags & O_APPEND;
 	h->view = record->view;
+	h->position_ms = tally_clock_mono_ms();
 	h->uid = record->uid;
 	h->gid = record->gid;
 	list_init(&h->link);
@@ -69,6 +70,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	h->session = flags & O_TRUNC ? c->fence.session : 0;
 	h->job = flags & O_TRUNC ? c->fence.job : 0;
 	h->job_uid = c->fence.job_uid;
+	h->truncator.grants = fs->grants;
 	h->has_private_record = is_private;
 	err = n->ops->open ? n->ops->open(fs, c, h) : TALLY_EPERM;
 	if (err) {
@@ -261,7 +263,7 @@ bool handle_has_reader(struct inode *n)
 	return found;
 }
 
-const struct handle *handle_find_writer(struct inode *n)
+const struct handle *handle_find_writer(const struct inode *n)
 {
 	handle_each(h, n)
 	{
@@ -277,8 +279,14 @@ bool handle_reads_old_generation(const struct handle *h)
 
 	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
 		return false;
-	return attr_generation(&h->snapshot->attr) != present &&
-	       h->own_generation != present;
+	if (attr_generation(&h->snapshot->attr) == present)
+		return false;
+	if (h->inode->space == SPACE_BLOBS || h->may_be_mapped)
+		return true;
+	if (h->position < READ_ALL)
+		return true;
+	/* A reader that has finished a value follows its size. */
+	return h->inode->is_superseded && h->inode->attr.is_held;
 }
 
 uint64_t handle_writer_views(struct inode *n)
@@ -305,19 +313,27 @@ uint64_t handle_present_views(struct inode *n)
 	return views;
 }
 
-static void move(struct handle *h, enum handle_position to)
+void handle_set_position(struct handle *h, enum handle_position to)
 {
-	static const unsigned after_a_read =
-	    1 << READ_MIDDLE | 1 << READ_ALL | 1 << READ_EOF;
+	enum { ANY_READ = 1 << READ_MIDDLE | 1 << READ_ALL | 1 << READ_EOF };
 	static const unsigned allowed[] = {
-	    [READ_NOTHING] = after_a_read,
-	    [READ_MIDDLE] = after_a_read,
-	    [READ_ALL] = after_a_read,
-	    [READ_EOF] = after_a_read,
+	    [READ_NOTHING] = ANY_READ,
+	    [READ_MIDDLE] = ANY_READ,
+	    [READ_ALL] = ANY_READ,
+	    [READ_EOF] = ANY_READ | 1 << READ_FOLLOWING,
+	    [READ_FOLLOWING] = ANY_READ | 1 << READ_FOLLOWING,
 	};
 
 	tally_assert(allowed[h->position] & 1U << to);
+	if (h->position != to)
+		h->position_ms = tally_clock_mono_ms();
 	h->position = to;
+	h->record->position = (uint8_t)to;
+}
+
+void handle_set_mapped(struct handle *h)
+{
+	h->may_be_mapped = h->record->may_be_mapped = true;
 }
 
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
@@ -325,11 +341,11 @@ void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
 	struct shared_buf *old = h->snapshot;
 
 	if (old != buf && h->position >= READ_ALL)
-		move(h, READ_MIDDLE);
+		handle_set_position(h, READ_MIDDLE);
 	h->keeps_old = h->keeps_old && old == buf;
 	h->snapshot = shared_buf_ref(buf);
 	h->record->resume_point =
-	    buf && h->position != READ_EOF && !handle_is_writable(h)
+	    buf && h->position < READ_EOF && !handle_is_writable(h)
 		? buf->attr.revision
 		: 0;
 	shared_buf_unref(old);
@@ -345,11 +361,13 @@ int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
 		out->bytes = shared_buf_slice(out->shared, offset, len);
 	/* The pages that the kernel requests do not show the position. */
 	if (c->fills_pages)
-		move(h, h->position >= READ_ALL ? READ_ALL : READ_MIDDLE);
+		handle_set_position(
+		    h, h->position >= READ_ALL ? READ_ALL : READ_MIDDLE);
 	else if (!out->bytes.len)
-		move(h, READ_EOF);
+		handle_set_position(
+		    h, h->position >= READ_EOF ? READ_FOLLOWING : READ_EOF);
 	else
-		move(h,
+		handle_set_position(h,
 		    offset + len >= out->shared->len ? READ_ALL : READ_MIDDLE);
 	handle_set_snapshot(h, h->snapshot);
 	inode_unlock(h->inode);

@@ -18,13 +18,21 @@ enum handle_truncation {
 	TRUNC_SUPERSEDED, /* another handle has replaced the content */
 };
 
-/* How far the snapshot has been read. A new snapshot takes a handle from the
- * last two back to READ_MIDDLE. */
+/* How far the content has been read. A new snapshot takes a handle from the
+ * last three back to READ_MIDDLE. For a blob, see blob/position.h. */
 enum handle_position {
 	READ_NOTHING,
 	READ_MIDDLE,
-	READ_ALL, /* read(2) has returned the last byte */
-	READ_EOF, /* and then reported the end */
+	READ_ALL,       /* the last byte has been returned */
+	READ_EOF,       /* and then the end has been reported */
+	READ_FOLLOWING, /* again, so the reader is waiting for more */
+};
+
+/* When and by whom a handle was truncated or locked; see writeback.h. */
+struct handle_actor {
+	_Atomic uint64_t
+	    grants; /* fs->grants at that time; for a lock, 0 = never */
+	_Atomic pid_t session; /* process_session() */
 };
 
 struct handle {
@@ -56,6 +64,9 @@ struct handle {
 	_Atomic uint64_t line_session;
 	_Atomic uint64_t line_job; /* likewise, that of a job */
 
+	struct handle_actor truncator;
+	struct handle_actor locker;
+
 	/* The revision of the first write after O_TRUNC, or 0. Protected by the
 	 * I/O lock. */
 	uint64_t replaced_at;
@@ -71,9 +82,11 @@ struct handle {
 	bool has_failed_close;       /* that process has received the error */
 	bool has_resumed;            /* with O_RDWR, after an error */
 	struct shared_buf *snapshot; /* the version being read, or NULL */
-	uint64_t own_generation; /* a later one that this mount has stored */
 	uint64_t grants; /* fs->grants when it was last brought up to date */
 	enum handle_position position;
+	tally_msec position_ms; /* when that last changed, or of the open */
+	unsigned polls;         /* owned by overwrite.c */
+	bool may_be_mapped;     /* or executed */
 	bool keeps_old; /* it was overwritten through another view (value.h) */
 	bool is_outdated; /* the next read must use the current version */
 };
@@ -128,6 +141,9 @@ void handle_record_result(
 int handle_check_close(struct caller *c, struct handle *h, uint64_t owner,
     int err) TALLY_MUST_CHECK;
 
+/* Change those members and their recovery record, with the file lock held. */
+void handle_set_position(struct handle *h, enum handle_position to);
+void handle_set_mapped(struct handle *h);
 /* Make a new reference to buf h's snapshot, with the file lock held. */
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf);
 /* A read operation that serves h's snapshot. */
@@ -141,7 +157,7 @@ void handle_record_unstored(struct handle *h);
 /* Return true if any handle of n can read. Takes the file lock. */
 bool handle_has_reader(struct inode *n);
 /* With the file lock held: return a writable handle of n, or NULL. */
-const struct handle *handle_find_writer(struct inode *n);
+const struct handle *handle_find_writer(const struct inode *n);
 /* With the file lock held: return true if h keeps content that was replaced. */
 bool handle_reads_old_generation(const struct handle *h);
 /* With the file lock held: return a bit for each view of the stored file n that

@@ -16,12 +16,12 @@
  * one replacement to the next (wire/attr.h). Its states are:
  *
  *   pending     created here, and not stored yet
- *   current     it is the file's present generation; a replacement through this
- *               inode moves it to the next one, and so can any replacement
- *               while it has both a writer and a reader
- *   superseded  the file was replaced by other means. The inode is detached,
- *               and the next lookup creates another. Readers keep the old
- *               content; writes, attribute changes and locks reach the file.
+ *   current     it is the file's present generation, and normally moves on to
+ *               the next one
+ *   superseded  another client has replaced content that a reader needed
+ *               (overwrite.h). The inode is detached, and the next lookup
+ *               creates another. Writes, attribute changes and locks still
+ *               reach the file.
  *   removed     the file no longer exists, and lives on in the handles
  *
  * The inodes of one file are "siblings". Each has a size, pages and perhaps an
@@ -41,7 +41,7 @@
  * Invariants:
  *
  * 1. The kernel's size and pages describe the inode's generation, unless a
- *    writer or a lock needs the present one.
+ *    writer or a reader that has moved on needs the present one.
  * 2. An open superseded inode and the file's current one differ in st_ino.
  * 3. A superseded or removed inode becomes current again only by a rebind, and
  *    only while it is not open (fuse/ops_path.c).
@@ -88,6 +88,7 @@ struct inode_attr {
 	int64_t own_ns;        /* and its time */
 	struct caller_seen empty; /* when this mount created this directory */
 	uint64_t generation_revision; /* the first seen of last's generation */
+	bool is_held; /* by a reader of replaced content; see overwrite.h */
 	uint64_t kept_size; /* the last of its generation, if superseded */
 	int64_t kept_mtime_ns;
 };
@@ -105,6 +106,7 @@ struct inode_kernel {
 
 	/* Since the last refresh: a bit for each view that missed a change. */
 	_Atomic uint64_t outdated_views;
+	uint64_t short_views;    /* for each that an overwrite has outgrown */
 	uint64_t paged_views;    /* for each whose pages were filled */
 	uint64_t stale_views;    /* and for those whose pages may be wrong */
 	_Atomic uint64_t ticket; /* of that refresh's drop */

@@ -19,6 +19,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/writeback.h"
 #include "fs/core/removals.h"
 #include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
@@ -183,6 +184,9 @@ static bool apply_move(struct invalidator *f, const struct tally_event *e,
 
 		is_dir = n->kind == TALLY_KIND_DIR;
 		apply(n, f);
+		/* A log that has been rotated is about to be read. */
+		if (e->kind == TALLY_EVENT_RENAME && f->space == SPACE_BLOBS)
+			writeback_hasten(f->fs, n, 0);
 		if (is_dir)
 			inode_each_other(t, n, apply, f);
 	}

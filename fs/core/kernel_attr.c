@@ -223,3 +223,25 @@ void kernel_attr_cover(struct handle *h, uint64_t size)
 		dropper_wait(
 		    NULL, dropper_send(inode_node_id(n, h->view), size));
 }
+
+void kernel_attr_cover_overwrite(struct handle *h, uint64_t size)
+{
+	struct inode *n = h->inode;
+	struct inode_kernel *k = &n->kernel;
+	const uint64_t view = inode_view_bit(h->view);
+
+	/* Replies overtake each other, so the last one proves nothing. */
+	inode_lock(n);
+	if (size && k->short_views & view && !(handle_writer_views(n) & view)) {
+		k->ticket = dropper_send(inode_node_id(n, h->view), size);
+		k->short_views &= ~view;
+	}
+	inode_unlock(n);
+}
+
+void kernel_attr_drop_ends(struct inode *n, uint64_t size)
+{
+	/* It could cancel a reply that the writer is awaiting. */
+	if (!handle_find_writer(n))
+		n->kernel.ticket = dropper_send_ends(n->id, size);
+}

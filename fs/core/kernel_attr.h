@@ -66,5 +66,11 @@ void kernel_attr_wait(const struct caller *c, struct inode *n);
 /* Raise the size of h's view to that of the content that h is being opened
  * with, which may be newer than the lookup. Can block on the dropper. */
 void kernel_attr_cover(struct handle *h, uint64_t size);
+/* The same for a stored file that another client has overwritten in place. The
+ * reply must wait for kernel_attr_wait(). */
+void kernel_attr_cover_overwrite(struct handle *h, uint64_t size);
+/* With the file lock held: drop the first and last page of n, which has this
+ * size. The reply must wait likewise. */
+void kernel_attr_drop_ends(struct inode *n, uint64_t size);
 
 #endif

@@ -79,7 +79,7 @@ struct inode_ops {
 	int (*rename)(
 	    struct fs *fs, struct caller *c, const struct inode_rename *r);
 
-	/* Regular files in the store; these can also be locked. The first five
+	/* Regular files in the store; these can also be locked. The first six
 	 * are called with the I/O lock held. */
 	int (*truncate)(
 	    struct fs *fs, struct caller *c, struct inode *n, uint64_t size);
@@ -88,6 +88,9 @@ struct inode_ops {
 	/* Store all deferred changes; see writeback.h. */
 	int (*commit)(struct fs *fs, struct caller *c, struct inode *n);
 	void (*discard)(struct fs *fs, struct inode *n);
+	/* Return true if the author of those changes does not check close(2),
+	 * so that they must outlast its failure. */
+	bool (*is_unchecked)(struct inode *n);
 	/* Fetch what open handles will need once n is unlinked. */
 	void (*retain)(struct fs *fs, struct caller *c, struct inode *n);
 	/* Before a rename: TALLY_EIO if n must not replace another file. */
@@ -95,6 +98,9 @@ struct inode_ops {
 	/* After a lock was granted: make reads observe the newest version, and
 	 * try to get its attributes. */
 	void (*refresh)(struct fs *fs, struct caller *c, struct handle *locked);
+	/* Let the reader h move on to the present content. The file lock is
+	 * held. */
+	void (*advance)(struct fs *fs, struct handle *h);
 };
 
 /* The result of a read: "bytes" points into one of the other members. */

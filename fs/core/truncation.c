@@ -22,17 +22,58 @@ static void move(struct handle *h, enum handle_truncation to)
 	handle_record_unstored(h);
 }
 
-void truncation_begin(struct handle *h)
+static void set_found(struct inode *n, struct file_truncation found)
 {
-	const struct inode *n = h->inode;
-	const struct tally_attr *found = &n->attr.last;
+	tally_assert(n->file->io_busy);
+	shared_buf_unref(n->file->truncation.content);
+	n->file->truncation = found;
+}
 
-	move(h, TRUNC_PENDING);
-	n->file->truncation = (struct file_truncation){
+static struct file_truncation describe(
+    const struct inode *n, const struct tally_attr *found)
+{
+	return (struct file_truncation){
 	    .revision = n->is_pending ? 0 : found->revision,
+	    .version = found->version,
 	    .generation = attr_generation(found),
 	    .size = found->size,
 	    .mtime_ns = found->mtime_ns};
+}
+
+void truncation_begin(struct handle *h, struct shared_buf *content)
+{
+	struct inode *n = h->inode;
+	struct file_truncation found =
+	    describe(n, content ? &content->attr : &n->attr.last);
+
+	found.content = shared_buf_ref(content);
+	move(h, TRUNC_PENDING);
+	set_found(n, found);
+}
+
+void truncation_adopt(struct inode *n)
+{
+	const struct tally_attr *theirs = &n->attr.last;
+	/* "echo >>" creates a file before it writes, and "echo >" does not. */
+	const bool began_empty = theirs->version > 1 && !theirs->generation;
+
+	handle_each_of_file(h, n)
+	{
+		/* That truncation is later, and has found more. */
+		if (h->inode != n && h->truncation == TRUNC_PENDING)
+			return;
+	}
+	if (n->file->truncation.is_owed)
+		return;
+	set_found(
+	    n, (struct file_truncation){
+		   .generation = began_empty ? attr_generation(theirs) : 0});
+}
+
+void truncation_set_owed(struct inode *n, bool is_owed)
+{
+	tally_assert(n->file->io_busy);
+	n->file->truncation.is_owed = is_owed;
 }
 
 void truncation_settle(
@@ -45,6 +86,8 @@ void truncation_settle(
 		move(h,
 		    supersedes && h != writer ? TRUNC_SUPERSEDED : TRUNC_NONE);
 	}
+	/* This is what a SUPERSEDED handle will replace. */
+	set_found(n, describe(n, &n->attr.last));
 }
 
 void truncation_refuse(
@@ -66,12 +109,7 @@ bool truncation_is_pending(const struct inode *n)
 		if (h->truncation == TRUNC_PENDING)
 			return true;
 	}
-	return false;
-}
-
-bool truncation_spares_changes(const struct file_truncation *t)
-{
-	return !t->size || t->has_outlasted_lock;
+	return n->file->truncation.is_owed;
 }
 
 bool truncation_is_overtaken(
@@ -79,11 +117,17 @@ bool truncation_is_overtaken(
 {
 	if (now->revision <= t->revision)
 		return false;
-	if (attr_generation(now) != t->generation)
-		return true;
-	if (!truncation_spares_changes(t))
-		return false;
-	return now->size != t->size || now->mtime_ns != t->mtime_ns;
+	return attr_generation(now) != t->generation || now->size < t->size;
+}
+
+uint64_t truncation_remainder(const struct inode *n)
+{
+	const struct file_truncation *t = &n->file->truncation;
+	const struct tally_attr *now = &n->attr.last;
+
+	if (now->revision <= t->revision || truncation_is_overtaken(t, now))
+		return 0;
+	return now->size - t->size;
 }
 
 bool truncation_is_in_effect(struct inode *n)

@@ -16,8 +16,11 @@
  * A PENDING truncation is stored at the last close. The others are not, but the
  * first write to a value still replaces it.
  *
- * A truncation took place at its open, so it is *overtaken* once all of the
- * present content is newer, or some may be that of a lock's next holder.
+ * If that store fails for a while, the file *owes* the truncation, and the
+ * timer repeats it (writeback.h).
+ *
+ * A truncation took place at its open, so it removes only the bytes that it
+ * found (kv/cut.h). It is *overtaken* once they are gone.
  *
  * Invariants:
  *
@@ -32,8 +35,12 @@
 
 #include "fs/core/handle.h"
 
-/* Record h's O_TRUNC, and the version that it has found. */
-void truncation_begin(struct handle *h);
+/* Record h's O_TRUNC, and the version that it has found. content is that
+ * version's value or chunk list, or NULL for the last known attributes. */
+void truncation_begin(struct handle *h, struct shared_buf *content);
+/* Record that the pending file n has joined one that another client has created
+ * since the O_TRUNC. */
+void truncation_adopt(struct inode *n);
 /* Record a change through writer, which may be NULL, that includes the
  * truncations of n's file. supersedes says that it was itself an O_TRUNC. */
 void truncation_settle(
@@ -42,15 +49,20 @@ void truncation_settle(
 void truncation_refuse(
     struct fs *fs, struct inode *n, const struct handle *writer, int err);
 
-/* Return true if any handle of n's file is PENDING. */
+/* Record whether n's file owes its truncation. */
+void truncation_set_owed(struct inode *n, bool is_owed);
+
+/* Return true if n's file owes a truncation, or any of its handles is PENDING.
+ */
 bool truncation_is_pending(const struct inode *n);
-/* Return true if no change since the open that found t may be erased. */
-bool truncation_spares_changes(const struct file_truncation *t);
-/* Return true if the O_TRUNC that found t must leave this version alone. */
+/* Return true if this version shows that what t found is gone. */
 bool truncation_is_overtaken(
     const struct file_truncation *t, const struct tally_attr *now);
-/* Return true if the writers of n must find it empty, because a truncation is
- * pending and not known to be overtaken. Takes the file lock. */
+/* Return how many bytes are known to have been appended to n since its
+ * truncation; 0 if that is overtaken. */
+uint64_t truncation_remainder(const struct inode *n);
+/* Return true if the writers of n must not see the stored content, because a
+ * truncation is pending and not known to be overtaken. Takes the file lock. */
 bool truncation_is_in_effect(struct inode *n);
 
 #endif

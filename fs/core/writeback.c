@@ -25,6 +25,7 @@ struct writeback {
 	pthread_cond_t wake;
 	struct list files;
 	size_t count;
+	tally_msec wake_ms; /* when the thread next examines them */
 	bool is_stopping;
 };
 
@@ -64,6 +65,42 @@ static void schedule(struct fs *fs, struct file_deferred *d)
 	tally_msec idle = tally_clock_mono_ms() + WRITEBACK_IDLE_MS;
 
 	d->due_ms = MIN(idle, d->since_ms + MIN(limit, WRITEBACK_AGE_MS));
+}
+
+void writeback_hasten(struct fs *fs, const struct inode *n, tally_msec delay_ms)
+{
+	struct writeback *w = fs->writeback;
+	const tally_msec due_ms = tally_clock_mono_ms() + delay_ms;
+	struct file_deferred *d;
+
+	(void)pthread_mutex_lock(&w->lock);
+	inode_lock(n);
+	d = &n->file->deferred;
+	if (d->since_ms && due_ms < d->due_ms) {
+		d->due_ms = due_ms;
+		if (due_ms < w->wake_ms)
+			(void)pthread_cond_signal(&w->wake);
+	}
+	inode_unlock(n);
+	(void)pthread_mutex_unlock(&w->lock);
+}
+
+bool writeback_is_transient(int err)
+{
+	switch (err) {
+	case TALLY_ENOQUORUM:
+	case TALLY_EUNKNOWN:
+	case TALLY_EAGAIN:
+	case TALLY_EINTR:
+	case TALLY_EFULL:
+	case TALLY_EQUOTA:
+	case TALLY_EBUSY:
+	case TALLY_ERATE:
+	case TALLY_ENOMEM:
+		return true;
+	default:
+		return false;
+	}
 }
 
 static void mark_handles(struct inode *n)
@@ -125,6 +162,7 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 	d->uid = c->uid;
 	d->gid = c->gid;
 	d->opener = c->opener;
+	d->is_postponed = false;
 	if (c->fence.session)
 		d->session = c->fence.session;
 	if (c->fence.job) {
@@ -200,17 +238,6 @@ void writeback_discard(struct fs *fs, struct inode *n, int err)
 	kernel_attr_after_write(fs, n);
 }
 
-int writeback_check_repeatable(
-    struct fs *fs, struct caller *c, struct inode *n, tally_msec sent_ms)
-{
-	int err = remote_check_repeatable(fs->remote, c, sent_ms);
-
-	if (err != TALLY_ENODATA)
-		return err;
-	writeback_discard(fs, n, TALLY_EUNKNOWN);
-	return TALLY_EUNKNOWN;
-}
-
 int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	const struct file_deferred *d = &n->file->deferred;
@@ -224,7 +251,10 @@ int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 	err = caller_end_deferred(c, &writer, n->ops->commit(fs, &writer, n));
 	if (err && err != TALLY_EINTR)
 		writeback_report(fs, &writer, n, err);
-	if (err == TALLY_ESESSION || n->is_obsolete)
+	d = &n->file->deferred; /* a pending file may have joined another */
+	if (err && d->is_postponed && !writeback_is_transient(err))
+		writeback_discard(fs, n, err);
+	else if (d->since_ms && (err == TALLY_ESESSION || n->is_obsolete))
 		writeback_discard(fs, n, err);
 	return err;
 }
@@ -304,12 +334,54 @@ int writeback_settle(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
+void writeback_postpone(struct fs *fs, struct inode *n)
+{
+	(void)pthread_mutex_lock(&fs->writeback->lock);
+	tally_assert(n->file->deferred.since_ms);
+	n->file->deferred.is_postponed = true;
+	(void)pthread_mutex_unlock(&fs->writeback->lock);
+}
+
+int writeback_close(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const int err = writeback_commit(fs, c, n);
+	struct file_deferred *d = &n->file->deferred;
+
+	if (!err || err == TALLY_EINTR)
+		return err;
+	if (!d->since_ms || !writeback_is_transient(err) ||
+	    !n->ops->is_unchecked(n)) {
+		writeback_discard(fs, n, err);
+		return err;
+	}
+	writeback_postpone(fs, n);
+	return err;
+}
+
+/* The lock was still held when the daemon refused these changes, and its idle
+ * session may be closed before there is space for them. */
+static int close_for_unlock(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const int err = writeback_close(fs, c, n);
+
+	(void)pthread_mutex_lock(&fs->writeback->lock);
+	if (err == TALLY_EFULL || err == TALLY_EQUOTA)
+		n->file->deferred.session = 0;
+	(void)pthread_mutex_unlock(&fs->writeback->lock);
+	return err;
+}
+
+static int sync_for_unlock(struct fs *fs, struct caller *c, struct inode *n)
+{
+	return run_locked(fs, c, n, close_for_unlock);
+}
+
 static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 {
 	return run_locked(fs, c, n, writeback_settle);
 }
 
-/* Like commit_or_discard(), for a file that c may have nothing to do with. */
+/* Like sync_for_unlock(), for a file that c may have nothing to do with. */
 static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 {
 	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
@@ -318,7 +390,7 @@ static int sync_other_file(struct fs *fs, struct caller *c, struct inode *n)
 	if (err)
 		return err;
 	is_own = is_of_user(&n->file->deferred, c->uid);
-	err = writeback_settle(fs, c, n);
+	err = close_for_unlock(fs, c, n);
 	inode_end_io(n);
 	/* The changes remain, so the lock must not be converted yet. */
 	if (err == TALLY_EINTR)
@@ -344,38 +416,46 @@ static int sync_selected(struct fs *fs, struct caller *c,
 	return first;
 }
 
-static bool truncates_under_lock_of(const struct handle *h, const void *uid)
+/* The truncation of a value is not in the list of deferred changes. */
+static int sync_truncations(struct fs *fs, struct caller *c,
+    barrier_select_fn *is_selected, const void *arg, sync_fn *sync_one)
 {
-	const uint32_t holder = *(const uint32_t *)uid;
-
-	if (h->truncation != TRUNC_PENDING || !h->session)
-		return false;
-	return holder == 0 || holder == h->uid;
-}
-
-static void mark_truncations(struct fs *fs, uint32_t holder)
-{
-	struct barrier_file *files =
-	    barrier_select_files(fs, truncates_under_lock_of, &holder);
+	struct barrier_file *files = barrier_select_files(fs, is_selected, arg);
+	int first = 0;
 
 	for (const struct barrier_file *f = files; f->inode; f++) {
-		inode_lock(f->inode);
-		f->inode->file->truncation.has_outlasted_lock = true;
-		inode_unlock(f->inode);
+		const int err = sync_one(fs, c, f->inode);
+
+		first = first ? first : err;
 		inode_put(fs->inodes, f->inode);
 	}
 	free(files);
+	return first;
+}
+
+static bool truncates_under_lock(const struct handle *h, const void *locked)
+{
+	const struct handle_actor *locker =
+	    &((const struct handle *)locked)->locker;
+
+	if (h->truncation != TRUNC_PENDING || !h->session || !locker->grants)
+		return false;
+	return h->truncator.grants >= locker->grants &&
+	       h->truncator.session == locker->session;
 }
 
 int writeback_sync_locked(
-    struct fs *fs, struct caller *c, struct inode *n, uint32_t holder)
+    struct fs *fs, struct caller *c, const struct handle *h, uint32_t holder)
 {
-	const int first = commit_or_discard(fs, c, n);
-	const int err =
+	const int own = sync_for_unlock(fs, c, h->inode);
+	const int written =
 	    sync_selected(fs, c, is_under_lock_of, &holder, sync_other_file);
+	const int emptied =
+	    sync_truncations(fs, c, truncates_under_lock, h, sync_for_unlock);
 
-	mark_truncations(fs, holder);
-	return first ? first : err;
+	if (own)
+		return own;
+	return written ? written : emptied;
 }
 
 static bool truncates_in_job(const struct handle *h, const void *fence)
@@ -389,20 +469,24 @@ static bool truncates_in_job(const struct handle *h, const void *fence)
 
 int writeback_sync_job(struct fs *fs, struct caller *c)
 {
-	int first =
+	const int written =
 	    sync_selected(fs, c, is_of_job, &c->fence, commit_or_discard);
-	/* The truncation of a value is not in the list of deferred changes. */
-	struct barrier_file *files =
-	    barrier_select_files(fs, truncates_in_job, &c->fence);
+	const int emptied = sync_truncations(
+	    fs, c, truncates_in_job, &c->fence, commit_or_discard);
 
-	for (const struct barrier_file *f = files; f->inode; f++) {
-		const int err = commit_or_discard(fs, c, f->inode);
+	return written ? written : emptied;
+}
 
-		first = first ? first : err;
-		inode_put(fs->inodes, f->inode);
-	}
-	free(files);
-	return first;
+static bool has_failed(const struct file_deferred *d, const void *)
+{
+	return d->is_postponed;
+}
+
+void writeback_retry(struct fs *fs, struct caller *c)
+{
+	struct caller quiet = *c; /* a failure is logged */
+
+	(void)sync_selected(fs, &quiet, has_failed, NULL, writeback_sync);
 }
 
 bool writeback_has_changes(struct fs *fs, const struct inode *n)
@@ -417,6 +501,23 @@ bool writeback_has_changes(struct fs *fs, const struct inode *n)
 	return has_changes;
 }
 
+/* If n's changes are due, give them a new time and return true. The I/O lock is
+ * held. */
+static bool reschedule(struct writeback *w, struct inode *n, tally_msec due_ms)
+{
+	struct file_deferred *d = &n->file->deferred;
+	bool was_due;
+
+	(void)pthread_mutex_lock(&w->lock);
+	was_due = d->since_ms && d->due_ms <= due_ms;
+	if (was_due) {
+		d->since_ms = tally_clock_mono_ms();
+		schedule(w->fs, d);
+	}
+	(void)pthread_mutex_unlock(&w->lock);
+	return was_due;
+}
+
 static void commit_due(struct writeback *w, tally_msec due_ms)
 {
 	struct inode **all = collect(w, is_due, &due_ms);
@@ -425,25 +526,28 @@ static void commit_due(struct writeback *w, tally_msec due_ms)
 		struct caller timer = {.is_job = true};
 
 		if (!inode_begin_io(&timer, *p)) {
-			struct file_deferred *d = &(*p)->file->deferred;
-			/* A failure is logged,
-			 * and retried after an interval. */
-			int err = d->since_ms && d->due_ms <= due_ms
-				      ? writeback_commit(w->fs, &timer, *p)
-				      : 0;
-
-			(void)err;
-			(void)pthread_mutex_lock(&w->lock);
-			if (d->since_ms && d->due_ms <= due_ms) {
-				d->since_ms = tally_clock_mono_ms();
-				schedule(w->fs, d);
-			}
-			(void)pthread_mutex_unlock(&w->lock);
+			/* A failure is logged, and retried after an interval.
+			 */
+			if (reschedule(w, *p, due_ms) &&
+			    writeback_commit(w->fs, &timer, *p))
+				(void)reschedule(w, *p, INT64_MAX);
 			inode_end_io(*p);
 		}
 		inode_put(w->fs->inodes, *p);
 	}
 	free(all);
+}
+
+static tally_msec next_wake_ms(const struct writeback *w)
+{
+	tally_msec wake_ms = tally_clock_mono_ms() + TICK_MS;
+
+	list_each(p, &w->files)
+	{
+		wake_ms = MIN(
+		    wake_ms, list_of(p, struct file_deferred, link)->due_ms);
+	}
+	return wake_ms;
 }
 
 static void *writeback_main(void *arg)
@@ -456,8 +560,9 @@ static void *writeback_main(void *arg)
 			(void)pthread_cond_wait(&w->wake, &w->lock);
 			continue;
 		}
-		(void)tally_cond_wait_until(&w->wake, &w->lock,
-		    tally_clock_mono_ns() + (tally_nsec)TICK_MS * 1000000);
+		w->wake_ms = next_wake_ms(w);
+		(void)tally_cond_wait_until(
+		    &w->wake, &w->lock, w->wake_ms * NS_PER_MS);
 		(void)pthread_mutex_unlock(&w->lock);
 		remote_refresh(w->fs->remote); /* updates the grace period */
 		commit_due(w, tally_clock_mono_ms());

@@ -360,6 +360,7 @@ void ops_end(struct ops_call *o)
 	inode_put(o->fs->inodes, o->inodes[0]);
 	inode_put(o->fs->inodes, o->inodes[1]);
 	free(o->groups);
+	jobs_leave(o->fs->locks, o->job_call);
 }
 
 /* The kernel resends the request to the service's next process, if there is

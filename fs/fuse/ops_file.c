@@ -27,10 +27,12 @@
 #include "fs/core/barrier.h"
 #include "fs/core/dir.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/writeback.h"
 #include "fs/fuse/read_order.h"
 #include "fs/kv/value.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
+#include "fs/util/process.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/watch.h"
 
@@ -74,6 +76,11 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	}
 	if (!err)
 		err = handle_open(o->fs, &o->c, n, flags, NULL, &rq->handle);
+	if (!err && flags & OPEN_TO_EXECUTE) {
+		inode_lock(n);
+		handle_set_mapped(rq->handle);
+		inode_unlock(n);
+	}
 	if (err || flags & (O_CREAT | O_TRUNC))
 		return err;
 	/* The open may have loaded data that is newer than the cached mode. */
@@ -100,6 +107,7 @@ static void describe(
 {
 	/* A RELEASE cannot do this, because reads wait for it. */
 	if (handle_is_truncating(h)) {
+		h->truncator.session = process_session(ops_thread(o));
 		kernel_attr_after_write(o->fs, h->inode);
 		ops_refresh_siblings(o, h->inode, h->view);
 	}
@@ -166,6 +174,25 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	if (reply_open(req, rq.handle, fi) == -ENOENT)
 		abandon(&o, rq.handle);
 	ops_end(&o);
+}
+
+/* The kernel handles flock(2) on a directory itself, so it would exclude no
+ * other host. flock(1) and the shells have no other reason to open one without
+ * O_DIRECTORY. */
+static void ops_opendir(
+    fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
+{
+	struct ops_call o = {.req = req};
+
+	if (fi->flags & O_DIRECTORY ||
+	    !process_is_shell_or_flock(ops_thread(&o))) {
+		ops_open(req, id, fi);
+		return;
+	}
+	ops_begin(&o, req);
+	ops_done(&o, "lock", NULL,
+	    tally_fail(&o.c.msg, TALLY_ENOLOCK,
+		"a lock on a directory would exclude no other host; lock a file in it"));
 }
 
 /* Open a file that another client created after the kernel's lookup. The kernel
@@ -572,13 +599,17 @@ static void ops_fsyncdir(
     fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *fi)
 {
 	struct ops_call o;
+	int err;
 
 	(void)id;
 	(void)datasync;
 	(void)fi;
 	ops_begin(&o, req);
 	locks_refresh_key(o.fs->locks); /* so that this also tests a new key */
-	ops_done(&o, "sync", NULL, ops_lock_barrier(&o, NULL));
+	err = ops_lock_barrier(&o, NULL);
+	if (!err)
+		writeback_retry(o.fs, &o.c);
+	ops_done(&o, "sync", NULL, err);
 }
 
 static void ops_release(
@@ -688,7 +719,8 @@ static void ops_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size,
 
 void ops_add_file(struct fuse_lowlevel_ops *t)
 {
-	t->open = t->opendir = ops_open;
+	t->open = ops_open;
+	t->opendir = ops_opendir;
 	t->create = ops_create;
 	t->read = ops_read;
 	t->write = ops_write;

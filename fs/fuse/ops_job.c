@@ -12,23 +12,26 @@
 #include "fs/lock/job.h"
 #include "fs/supervisor/channel.h"
 
-/* The exception to the rule against process IDs (doc/dev/design/mount.md). */
+pid_t ops_thread(const struct ops_call *o)
+{
+	return fuse_req_ctx(o->req)->pid;
+}
+
 static struct job_group caller_group(const struct ops_call *o)
 {
-	return jobs_group_of(fuse_req_ctx(o->req)->pid);
+	return jobs_group_of(ops_thread(o));
 }
 
 void ops_job_fence(struct ops_call *o)
 {
-	jobs_fence(o->fs->locks, &o->c, caller_group(o));
+	jobs_leave(o->fs->locks, o->job_call);
+	o->job_call = jobs_fence(o->fs->locks, &o->c, ops_thread(o));
 }
 
 static int begin_job(struct ops_call *o, struct tally_buf *out)
 {
-	const struct job_group group = caller_group(o);
-
-	if (group.id)
-		return jobs_begin(o->fs->locks, &o->c, group);
+	if (caller_group(o).id)
+		return jobs_begin(o->fs->locks, &o->c, ops_thread(o));
 	tally_buf_str(out, TALLY_MOUNT_JOB_UNFENCED);
 	return out->err;
 }
@@ -39,6 +42,7 @@ static int end_job(struct ops_call *o, struct tally_buf *out)
 	int err, loss;
 
 	channel_pass_turn();
+	jobs_close(o->fs->locks, &o->c);
 	err = writeback_sync_job(o->fs, &o->c);
 	if (err == TALLY_EINTR)
 		return err;

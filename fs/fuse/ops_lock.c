@@ -18,7 +18,7 @@
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/channel.h"
-#include "fs/util/signals.h"
+#include "fs/util/process.h"
 
 /* A blocking request, which outlives its call of the FUSE handler. */
 struct ops_blocked {
@@ -68,7 +68,7 @@ static int ops_lock_commit(
 	int err;
 
 	ops_fence_close(o, h);
-	err = writeback_sync_locked(o->fs, &o->c, h->inode, holder);
+	err = writeback_sync_locked(o->fs, &o->c, h, holder);
 	return err ? err : handle_check(&o->c, h, false);
 }
 
@@ -76,6 +76,8 @@ static int ops_lock_commit(
 static void after_grant(struct fs *fs, struct handle *h)
 {
 	barrier_pass(fs, h->inode->space, remote_seen_revision(fs->remote));
+	if (!h->locker.grants)
+		h->locker.grants = fs->grants;
 	ops_refresh_files(fs, h->uid, h->gid, h);
 }
 
@@ -139,6 +141,7 @@ static void ops_lock_reply(struct ops_call *o, int err)
 	if (err && err != TALLY_ELOCKED && err != TALLY_EINTR)
 		o->fs->record_error(o->fs, &o->c, "lock", NULL, err);
 	(void)fuse_reply_err(o->req, ops_lock_errno(err));
+	ops_end(o);
 }
 
 static int on_grant_run(struct job *j)
@@ -226,8 +229,7 @@ static void name_holder(struct lock_request *rq)
 	if (!*user)
 		(void)snprintf(user, sizeof(user), "%u", (unsigned)rq->uid);
 	lock_set_label(holder->user, tally_bytes_str(user));
-	signals_process_name(
-	    (pid_t)rq->pid, holder->command, sizeof(holder->command));
+	process_name((pid_t)rq->pid, holder->command, sizeof(holder->command));
 }
 
 static void ops_lock_acquire(
@@ -237,6 +239,10 @@ static void ops_lock_acquire(
 	int err = handle_check(&o->c, h, true);
 
 	name_holder(rq);
+	if (!locks_has_owner(o->fs->locks, rq)) {
+		h->locker.grants = 0;
+		h->locker.session = process_session((pid_t)rq->pid);
+	}
 	if (!err && !handle_is_writable(h)) /* otherwise open(2) has checked */
 		err = ops_check_writer(o, h->inode);
 	if (!err)
@@ -248,8 +254,10 @@ static void ops_lock_acquire(
 	if (!err)
 		err = blocks ? ops_lock_wait(o, h, rq)
 			     : locks_set(o->fs->locks, &o->c, rq, NULL);
-	if (err == LOCKS_QUEUED)
+	if (err == LOCKS_QUEUED) {
+		ops_end(o);
 		return;
+	}
 	if (!err)
 		after_grant(o->fs, h);
 	ops_lock_reply(o, err);
@@ -349,10 +357,12 @@ static void ops_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi,
 				: (off_t)(other.end - other.start + 1);
 		out.l_pid = (pid_t)other.pid;
 	}
-	if (err && err != TALLY_ENOTFOUND)
+	if (err && err != TALLY_ENOTFOUND) {
 		ops_lock_reply(&o, err);
-	else
-		(void)fuse_reply_lock(req, &out);
+		return;
+	}
+	(void)fuse_reply_lock(req, &out);
+	ops_end(&o);
 }
 
 int ops_lock_flush(struct ops_call *o, struct handle *h, uint64_t owner)

@@ -295,6 +295,7 @@ static void ops_forget_multi(
 
 static int do_getattr(struct ops_call *o, struct inode *n, void *out)
 {
+	o->c.is_getattr = true;
 	return kernel_attr_get(o->fs, &o->c, n, out);
 }
 

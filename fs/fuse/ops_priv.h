@@ -17,6 +17,7 @@ struct ops_call {
 	char *groups;
 	unsigned open_rights; /* R_OK, W_OK and X_OK, as an open needs them */
 	bool is_change;       /* of attributes, which returns no data */
+	uint64_t job_call;    /* from jobs_fence(), or 0 */
 	bool is_reported;     /* ctl/last_error has the failure already */
 };
 
@@ -69,6 +70,9 @@ int ops_fence(struct ops_call *o, const struct handle *h) TALLY_MUST_CHECK;
  * under a lost lock. */
 void ops_fence_close(struct ops_call *o, const struct handle *h);
 
+/* Return the calling thread, or 0 if it is in another PID namespace. It may be
+ * used only to store earlier, to fence or to refuse. */
+pid_t ops_thread(const struct ops_call *o);
 /* Add the caller's job of `tally lock`, if it has one, to the fence. */
 void ops_job_fence(struct ops_call *o);
 /* Whether an attribute is TALLY_MOUNT_JOB_BEGIN or TALLY_MOUNT_JOB_END. */

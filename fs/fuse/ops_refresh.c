@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "fs/core/barrier.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/overwrite.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 
@@ -58,16 +59,23 @@ static void refresh_other_file(
     struct refresh *r, const struct barrier_file *f, uint64_t revision)
 {
 	const struct inode_attr old = known_attr(f->inode);
+	bool is_current = old.seen.revision >= revision;
 	struct caller c = r->caller;
+	struct inode_stat unused = {0};
 
 	c.view = f->view;
 	c.has_attr = true;
-	if (old.seen.revision < revision &&
-	    r->needless_requests < NEEDLESS_REQUESTS_MAX)
+	if (!is_current && r->needless_requests < NEEDLESS_REQUESTS_MAX) {
 		entry_revalidate(r->fs, &c, f->inode);
+		is_current = true;
+	}
 	if (c.seen.revision &&
 	    known_attr(f->inode).last.revision == old.last.revision)
 		r->needless_requests++;
+	/* Only this gives the readers of a blob the content that they keep. */
+	if (is_current && f->inode->is_superseded)
+		(void)f->inode->ops->getattr(r->fs, &c, f->inode, &unused);
+	overwrite_release(r->fs, f->inode, c.uid, is_current);
 	kernel_attr_refresh_other(r->fs, &c, f->inode);
 }
 

@@ -23,6 +23,7 @@ static struct handle *reopen(
 	    .view = r->view,
 	    .no_wait = true,
 	    .by_number = true};
+	const struct supervisor_handle saved = *r;
 	uint64_t point = r->resume_point;
 	struct handle *h;
 	int err;
@@ -30,6 +31,8 @@ static struct handle *reopen(
 	if (r->unstored || handle_open(fs, &c, n,
 			       r->flags & ~(O_CREAT | O_EXCL | O_TRUNC), r, &h))
 		return NULL;
+	h->position = r->position = saved.position;
+	h->may_be_mapped |= saved.may_be_mapped;
 	if (h->ops->resume)
 		err = h->ops->resume(fs, &c, h, point);
 	else

@@ -12,6 +12,7 @@
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
 #include "fs/util/invalidation_map.h"
 #include "wire/record/entry.h"
@@ -566,11 +567,6 @@ int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
-int entry_fsync(struct fs *fs, struct caller *c, struct handle *h)
-{
-	return writeback_sync(fs, c, h->inode);
-}
-
 /* --- content */
 
 static int fail_no_memory(struct caller *c)
@@ -732,7 +728,8 @@ struct shared_buf *entry_fallback(struct fs *fs, struct inode *n)
 	}
 	inode_unlock(n);
 	return is_current && !n->is_obsolete
-		   ? entry_newest_known(fs, n, n->generation)
+		   ? entry_newest_known(
+			 fs, n, n->is_superseded ? n->generation : 0)
 		   : NULL;
 }
 
@@ -791,6 +788,39 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 		  : TALLY_ESTALE;
 	shared_buf_unref(kept);
 	return err;
+}
+
+int entry_adopt(struct fs *fs, struct caller *c, struct inode *n)
+{
+	unsigned wanted = S_IWOTH | (handle_has_reader(n) ? S_IROTH : 0);
+	struct tally_attr mine, theirs;
+	struct stat st;
+	struct remote_at at;
+	int err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+
+	at.is_for_write = true;
+	if (!err)
+		err = remote_stat(fs->remote, c, &at, &theirs);
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	if (theirs.kind != TALLY_KIND_FILE)
+		return TALLY_EEXIST;
+	attr_cache_last(n, &mine);
+	attr_to_stat(fs, &theirs, &st);
+	/* Move the bits that apply to the caller to the place of S_IRWXO. */
+	if (st.st_uid == mine.uid)
+		st.st_mode >>= 6;
+	else if (st.st_gid == c->gid)
+		st.st_mode >>= 3;
+	if (mine.uid != 0 && (st.st_mode & wanted) != wanted)
+		return tally_fail(&c->msg, TALLY_EACCES,
+		    "another user has just created this file, and its mode does not permit the write");
+	inode_set_ino(fs->inodes, n, theirs.ino);
+	attr_cache_set(fs, n, &theirs, &c->seen, false);
+	inode_lock(n);
+	truncation_adopt(n);
+	inode_unlock(n);
+	return 0;
 }
 
 static bool may_open(const struct caller *c, const struct handle *h)

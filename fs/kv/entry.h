@@ -100,6 +100,12 @@ int entry_open(
 int entry_finish_open(
     struct fs *fs, const struct caller *c, struct handle *h) TALLY_MUST_CHECK;
 
+/* If another client has created the file that is pending here, continue with
+ * that one, provided that its mode would have let the creator open it. Needs
+ * the I/O lock. */
+int entry_adopt(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+
 /* Clear the set-ID bits before c changes n's content, unless c is root. The
  * daemon does this too, but only when the change is stored. */
 int entry_drop_setid(
@@ -123,7 +129,5 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setxattr *x);
 int entry_rebind(struct fs *fs, struct caller *c, struct inode *n);
-/* A file's fsync operation. */
-int entry_fsync(struct fs *fs, struct caller *c, struct handle *h);
 
 #endif

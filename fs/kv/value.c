@@ -3,8 +3,8 @@
  *
  * value.h has the rules as a user sees them, and core/inode.h the states of an
  * inode. The kernel has one size and one page cache per node ID, so descriptors
- * that need different contents need different node IDs. A replacement by
- * another client supersedes the inode, and the new *generation* gets a new one.
+ * that need different contents need different node IDs. If a replacement by
+ * another client supersedes the inode, the new *generation* gets a new one.
  * A replacement through this inode keeps it, and uses its *views*:
  *
  *         open with O_TRUNC          it succeeds
@@ -20,10 +20,9 @@
  *
  * Invariants:
  *
- * 1. An inode changes its generation only during a replacement by this mount,
- *    which change() brackets with attr_cache_set_replacing(). A new generation
- *    seen at any other time supersedes it. The exceptions are a rebind, and a
- *    file with both a writer and a reader.
+ * 1. A replacement by this mount never supersedes an inode, because change()
+ *    brackets it with attr_cache_set_replacing(). core/overwrite.h decides
+ *    about the others.
  * 2. A read never moves its handle to an older revision, because can_advance()
  *    refuses a response that a newer one has overtaken.
  * 3. A reader in the middle of a stored value stays in its generation until it
@@ -55,8 +54,10 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/overwrite.h"
 #include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
+#include "fs/kv/cut.h"
 #include "fs/kv/entry.h"
 #include "fs/kv/prefetch.h"
 #include "fs/supervisor/supervisor.h"
@@ -147,12 +148,13 @@ static bool follows_replacement(const struct handle *h)
 {
 	struct inode *n = h->inode;
 
-	if (!n->is_superseded ||
-	    h->own_generation == attr_generation(&n->attr.last))
+	if (!n->is_superseded)
 		return true;
+	if (h->position == READ_NOTHING)
+		return false;
 	/* Beside a writer it has the present size, and tail(1) would loop or
 	 * stall if the content never matched that. */
-	return h->position != READ_NOTHING && handle_find_writer(n);
+	return !n->attr.is_held || handle_find_writer(n);
 }
 
 /* Return true if a read at offset may take a version of any generation.
@@ -163,8 +165,21 @@ static bool can_move_on(const struct handle *h, uint64_t offset)
 		return true;
 	if (holds_view(h) || !follows_replacement(h))
 		return false;
-	return offset == 0 ||
-	       (h->position == READ_EOF && offset >= h->snapshot->len);
+	return offset == 0 || h->position == READ_NOTHING ||
+	       h->position >= READ_EOF;
+}
+
+/* Buffered readers test for the end twice, and must not get the rest of another
+ * value. The file lock is held. */
+static bool tests_end_again(
+    const struct handle *h, uint64_t offset, const struct shared_buf *new)
+{
+	if (h->position != READ_EOF || !offset || offset < h->snapshot->len)
+		return false;
+	if (h->is_outdated || handle_is_writable(h))
+		return false;
+	/* A follower may not read again while that value is being extended. */
+	return new->attr.revision <= h->inode->attr.generation_revision;
 }
 
 /* Return true if a read at offset may use new. The file lock is held. */
@@ -177,10 +192,7 @@ static bool can_advance(
 		return false;
 	if (attr_generation(&new->attr) == attr_generation(&h->snapshot->attr))
 		return true;
-	/* Buffered readers test for the end twice, and must not get the rest of
-	 * another value. tail(1) must follow one that is being extended. */
-	if (offset && !h->is_outdated && !handle_is_writable(h) &&
-	    new->attr.revision <= h->inode->attr.generation_revision)
+	if (tests_end_again(h, offset, new))
 		return false;
 	return can_move_on(h, offset);
 }
@@ -207,7 +219,7 @@ static bool can_skip_update(const struct handle *h, uint64_t offset)
 	if (offset == 0)
 		return h->position == READ_NOTHING;
 	/* So is one that has seen the end, and reads on. */
-	return h->position != READ_EOF || offset < h->snapshot->len;
+	return h->position < READ_EOF || offset < h->snapshot->len;
 }
 
 /* Bring h's snapshot up to date for a read at offset. */
@@ -224,6 +236,7 @@ static int update(
 	const uint64_t position = c->fills_pages ? 0 : offset;
 	int err = 0;
 
+	overwrite_release_idle(fs, c, n);
 	inode_lock(n);
 	generation = h->snapshot ? attr_generation(&h->snapshot->attr) : 0;
 	is_needed = can_move_on(h, position) ||
@@ -260,6 +273,16 @@ static bool shares_old_pages(const struct handle *h)
 	       is_view_held(h);
 }
 
+static uint64_t remainder_of(struct inode *n)
+{
+	uint64_t size;
+
+	inode_lock(n);
+	size = truncation_remainder(n);
+	inode_unlock(n);
+	return size;
+}
+
 static int value_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
@@ -268,10 +291,17 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 
 	if (handle_is_writable(h) && truncation_is_in_effect(h->inode)) {
 		entry_revalidate(fs, c, h->inode);
-		if (truncation_is_in_effect(h->inode))
+		if (truncation_is_in_effect(h->inode) &&
+		    !remainder_of(h->inode))
 			return 0;
+		err = remainder_of(h->inode) ? writeback_sync(fs, c, h->inode)
+					     : 0;
+		if (err)
+			return err;
 	}
 	inode_lock(h->inode);
+	if (c->fills_pages) /* sendfile(2) looks the same */
+		handle_set_mapped(h);
 	/* A short read of an old generation would lower the writer's size. */
 	if (c->fills_pages && h->inode->is_superseded &&
 	    handle_find_writer(h->inode))
@@ -286,10 +316,13 @@ static int value_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
 	struct tally_attr attr;
-	bool may_cache = !c->view;
+	bool may_cache = !c->view, is_owed;
 	uint64_t writer_views;
-	int err = entry_get_attr(fs, c, n, &attr);
+	int err;
 
+	if (c->is_getattr)
+		overwrite_release_idle(fs, c, n);
+	err = entry_get_attr(fs, c, n, &attr);
 	if (err)
 		return err;
 	if (entry_get_kept(c, n, &attr)) {
@@ -307,10 +340,11 @@ static int value_getattr(
 		}
 	}
 	writer_views = handle_writer_views(n);
+	is_owed = n->file->truncation.is_owed;
 	inode_unlock(n);
-	if (writer_views & inode_view_bit(c->view) &&
+	if ((is_owed || writer_views & inode_view_bit(c->view)) &&
 	    truncation_is_in_effect(n)) {
-		attr.size = 0;
+		attr.size = remainder_of(n);
 		may_cache = false;
 	}
 	entry_stat(fs, n, &attr, may_cache, out);
@@ -329,6 +363,7 @@ struct change {
 	uint64_t offset; /* or the new size */
 	struct tally_bytes body;
 	bool is_deferred; /* an O_TRUNC that no write has followed */
+	bool is_at_close; /* and whose descriptor has been closed */
 };
 
 /* Return the version that results from applying ch to old,
@@ -380,21 +415,8 @@ static bool finishes_old_value(const struct handle *h, const struct change *ch)
 	/* It cannot fetch a removed file later, so only a read in progress is
 	 * worth missing the new value. */
 	if (h->inode->is_removed)
-		return h->position != READ_NOTHING && h->position != READ_EOF;
+		return h->position != READ_NOTHING && h->position < READ_EOF;
 	return true;
-}
-
-/* Let a reader of a superseded inode that had moved on to the previous
- * generation follow this mount's overwrite. The file lock is held. */
-static void follow_overwrite(struct handle *h, const struct change *ch)
-{
-	const uint64_t stored = attr_generation(&h->inode->attr.last);
-
-	if (ch->mode != REMOTE_REPLACE || !ch->body.p || !h->snapshot)
-		return;
-	if (attr_generation(&h->snapshot->attr) == stored - 1 ||
-	    h->own_generation == stored - 1)
-		h->own_generation = stored;
 }
 
 /* Show a new version, or NULL if it is not in memory, to the file's handles.
@@ -408,11 +430,7 @@ static void publish(
 	{
 		const bool is_reader = !handle_is_writable(h);
 
-		if (is_reader && h->inode->is_superseded) {
-			follow_overwrite(h, ch);
-			continue;
-		}
-		if (is_reader && holds_view(h))
+		if (is_reader && (h->inode->is_superseded || holds_view(h)))
 			continue;
 		if (is_reader && finishes_old_value(h, ch)) {
 			h->keeps_old =
@@ -500,41 +518,6 @@ static int send_change(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
-/* Another client has created the file that is pending here. Continue with that
- * one if its mode would have let the creator open it. */
-static int adopt(
-    struct fs *fs, struct caller *c, struct inode *n, struct remote_at *at)
-{
-	unsigned wanted = S_IWOTH | (handle_has_reader(n) ? S_IROTH : 0);
-	struct tally_attr mine, theirs;
-	struct stat st;
-	int err;
-
-	at->is_for_write = true;
-	err = remote_stat(fs->remote, c, at, &theirs);
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	if (theirs.kind != TALLY_KIND_FILE)
-		return TALLY_EEXIST;
-	attr_cache_last(n, &mine);
-	attr_to_stat(fs, &theirs, &st);
-	/* Move the bits that apply to the caller to the place of S_IRWXO. */
-	if (st.st_uid == mine.uid)
-		st.st_mode >>= 6;
-	else if (st.st_gid == c->gid)
-		st.st_mode >>= 3;
-	if (mine.uid != 0 && (st.st_mode & wanted) != wanted)
-		return tally_fail(&c->msg, TALLY_EACCES,
-		    "another user has just created this file, and its mode does not permit the write");
-	inode_set_ino(fs->inodes, n, theirs.ino);
-	/* The O_TRUNC preceded that file, and so has found nothing. */
-	inode_lock(n);
-	n->file->truncation = (struct file_truncation){0};
-	inode_unlock(n);
-	attr_cache_set(fs, n, &theirs, &c->seen, false);
-	return 0;
-}
-
 /* Store a pending file with ch as its content, or adopt an existing one. */
 static int create(struct fs *fs, struct caller *c, struct inode *n,
     const struct change *ch, struct tally_attr *out)
@@ -546,7 +529,7 @@ static int create(struct fs *fs, struct caller *c, struct inode *n,
 	if (!err)
 		err = send_change(fs, c, n, &at, ch, out);
 	if (err == TALLY_EEXIST)
-		return adopt(fs, c, n, &at);
+		return entry_adopt(fs, c, n);
 	if (err == TALLY_ESTALE)
 		return tally_fail(&c->msg, TALLY_ENOTFOUND,
 		    "another client has removed the directory of this new file");
@@ -558,65 +541,6 @@ static int create(struct fs *fs, struct caller *c, struct inode *n,
 	attr_cache_touch_dir(dir, out->revision, out->ctime_ns);
 	inode_put(fs->inodes, dir);
 	return 0;
-}
-
-/* Report that an O_TRUNC is dropped for the sake of a lock's next holder. The
- * call that has found this, such as an append,
- * may be unrelated and succeeds. */
-static void report_late_truncation(
-    struct fs *fs, const struct caller *c, struct inode *n)
-{
-	struct caller opener = *c;
-	const int err = tally_fail(&opener.msg, TALLY_ESESSION,
-	    "a value was not emptied, because another client changed it after the lock was released; "
-	    "close the file before unlocking");
-
-	inode_lock(n);
-	handle_each_of_file(h, n)
-	{
-		if (h->truncation != TRUNC_PENDING)
-			continue;
-		h->sync_error = err;
-		fs->fail_job(fs, h->job, h->job_uid, err);
-	}
-	inode_unlock(n);
-	writeback_report(fs, &opener, n, err);
-}
-
-/* Store an O_TRUNC that no write has followed. If it has been overtaken, it is
- * dropped with TALLY_EPRECOND. */
-static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
-    struct remote_at *at, struct tally_attr *out)
-{
-	struct remote_setattr s = {.set = REMOTE_SET_SIZE};
-	struct file_truncation found;
-	int err;
-
-	inode_lock(n);
-	found = n->file->truncation;
-	inode_unlock(n);
-	if (!found.revision)
-		return TALLY_EPRECOND;
-	s.revision = found.revision;
-	err = remote_setattr(fs->remote, c, at, &s, out);
-	if (err != TALLY_EPRECOND)
-		return err;
-	at->is_for_write = true;
-	err = remote_stat(fs->remote, c, at, out);
-	if (err)
-		return err;
-	attr_cache_set_replacing(n, false);
-	attr_cache_set(fs, n, out, &c->seen, false);
-	if (attr_generation(out) != found.generation)
-		return TALLY_EPRECOND;
-	/* Usually, the old content must go even after an append. */
-	s.revision = truncation_spares_changes(&found) ? out->revision : 0;
-	err = truncation_is_overtaken(&found, out)
-		  ? TALLY_EPRECOND
-		  : remote_setattr(fs->remote, c, at, &s, out);
-	if (err == TALLY_EPRECOND && found.size)
-		report_late_truncation(fs, c, n);
-	return err;
 }
 
 static bool is_worth_copying(struct inode *n, const struct tally_attr *attr)
@@ -652,6 +576,25 @@ static void publish_stored(struct fs *fs, struct inode *n,
 	shared_buf_unref(old);
 }
 
+/* Store an O_TRUNC that no write has followed. */
+static int cut(
+    struct fs *fs, struct caller *c, struct inode *n, struct remote_at *at)
+{
+	struct change ch = {.mode = REMOTE_REPLACE};
+	struct tally_buf rest = tally_buf(SIZE_MAX);
+	struct tally_attr attr;
+	const int err = cut_value(fs, c, n, at, &attr, &rest);
+
+	if (!err) {
+		if (rest.len)
+			ch.body = tally_buf_bytes(&rest);
+		entry_changed(fs, c, n, &attr);
+		publish_stored(fs, n, &ch, &attr);
+	}
+	tally_buf_fini(&rest);
+	return err == TALLY_EPRECOND ? 0 : err;
+}
+
 /* Returns TALLY_ESTALE if n turns out to be removed. */
 static int change_stored(
     struct fs *fs, struct caller *c, struct inode *n, const struct change *ch)
@@ -666,12 +609,10 @@ static int change_stored(
 	/* Unless the creation has stored ch already. */
 	if (!err && !(attr.revision && attr.ino == n->ino)) {
 		err = entry_address(fs, n, NULL, &at);
+		if (!err && ch->is_deferred)
+			return entry_check(fs, c, n, &at, cut(fs, c, n, &at));
 		if (!err)
-			err = ch->is_deferred
-				  ? send_truncation(fs, c, n, &at, &attr)
-				  : send_change(fs, c, n, &at, ch, &attr);
-		if (err == TALLY_EPRECOND && ch->is_deferred)
-			return 0;
+			err = send_change(fs, c, n, &at, ch, &attr);
 		err = entry_check(fs, c, n, &at, err);
 	}
 	if (err)
@@ -681,27 +622,51 @@ static int change_stored(
 	return 0;
 }
 
-/* Update the truncations of n's handles after a change by "writer", or by a
- * commit if that is NULL. Concurrent replacements each remain atomic. */
-static void settle_truncations(struct fs *fs, struct inode *n,
-    struct handle *writer, const struct change *ch, int err)
+/* Forget the name of a new file that nothing is going to store. */
+static void abandon_if_unwanted(struct fs *fs, struct inode *n)
 {
-	const bool replaces = ch->mode == REMOTE_REPLACE;
-	bool is_abandoned, supersedes;
+	bool is_abandoned;
 
 	inode_lock(n);
-	/* A size that ftruncate(2) has set must outlast the first write. */
-	supersedes = replaces &&
-		     (writer ? writer->truncation != TRUNC_NONE : !ch->offset);
-	supersedes |= ch->is_deferred;
-	if (err)
-		truncation_refuse(fs, n, writer, err);
-	else
-		truncation_settle(n, writer, supersedes);
 	is_abandoned = n->is_pending && !truncation_is_pending(n);
 	inode_unlock(n);
 	if (is_abandoned)
 		(void)inode_detach(fs->inodes, n, 0);
+}
+
+/* Return true if ch, once stored, is another's O_TRUNC to the handles whose own
+ * is pending. Concurrent replacements then each remain atomic. The file lock is
+ * held. */
+static bool supersedes(const struct handle *writer, const struct change *ch)
+{
+	if (ch->is_deferred)
+		return ch->is_at_close;
+	if (ch->mode != REMOTE_REPLACE)
+		return false;
+	/* A size that ftruncate(2) has set must outlast the first write. */
+	return writer ? writer->truncation != TRUNC_NONE : !ch->offset;
+}
+
+/* Update the truncations of n's file after a change by "writer", or by a commit
+ * if that is NULL. */
+static void settle_truncations(struct fs *fs, struct caller *c, struct inode *n,
+    struct handle *writer, const struct change *ch, int err)
+{
+	const bool is_commit = ch->is_deferred && !writer;
+	const bool is_owed = is_commit && writeback_is_transient(err) &&
+			     !writeback_add(fs, c, n);
+
+	if (is_owed)
+		writeback_postpone(fs, n);
+	inode_lock(n);
+	if (err)
+		truncation_refuse(fs, n, writer, err);
+	else
+		truncation_settle(n, writer, supersedes(writer, ch));
+	if (is_commit)
+		truncation_set_owed(n, is_owed);
+	inode_unlock(n);
+	abandon_if_unwanted(fs, n);
 }
 
 /* Return true if ch must replace the whole value. writer may be NULL. The file
@@ -745,8 +710,8 @@ static int change(struct fs *fs, struct caller *c, struct inode *n,
 	if (err == TALLY_ESTALE && may_be_removed && n->is_removed &&
 	    !n->is_obsolete)
 		err = change_removed(fs, c, n, &ch);
-	if (writer || err != TALLY_EINTR)
-		settle_truncations(fs, n, writer, &ch, err);
+	if (writer || ch.is_deferred || err != TALLY_EINTR)
+		settle_truncations(fs, c, n, writer, &ch, err);
 	return err;
 }
 
@@ -785,14 +750,16 @@ static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 
 static void value_refuse(struct fs *fs, struct handle *h, int err)
 {
-	settle_truncations(
-	    fs, h->inode, h, &(struct change){.mode = REMOTE_AT}, err);
+	inode_lock(h->inode);
+	truncation_refuse(fs, h->inode, h, err);
+	inode_unlock(h->inode);
+	abandon_if_unwanted(fs, h->inode);
 }
 
 /* Store a pending O_TRUNC or batch. If that is for the sake of a write through
  * "other", which may be NULL, a failure leaves it to its opener's close. */
-static int commit_for(
-    struct fs *fs, struct caller *c, struct inode *n, struct handle *other)
+static int commit_for(struct fs *fs, struct caller *c, struct inode *n,
+    struct handle *other, bool is_at_close)
 {
 	struct caller writer = *c;
 	bool truncates;
@@ -810,7 +777,10 @@ static int commit_for(
 	if (!truncates)
 		return entry_commit_batch(fs, c, n);
 	err = change(fs, &writer, n, other,
-	    (struct change){.mode = REMOTE_REPLACE, .is_deferred = true}, true);
+	    (struct change){.mode = REMOTE_REPLACE,
+		.is_deferred = true,
+		.is_at_close = is_at_close},
+	    true);
 	(void)kernel_attr_recall(fs, n);
 	c->seen = writer.seen;
 	return caller_end_deferred(c, &writer, err);
@@ -818,7 +788,35 @@ static int commit_for(
 
 static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
-	return commit_for(fs, c, n, NULL);
+	return commit_for(fs, c, n, NULL, false);
+}
+
+static bool value_is_owed(struct inode *n)
+{
+	bool is_owed;
+
+	inode_lock(n);
+	is_owed = n->file->truncation.is_owed;
+	inode_unlock(n);
+	return is_owed;
+}
+
+static void value_discard(struct fs *fs, struct inode *n)
+{
+	entry_discard_batch(fs, n);
+	inode_lock(n);
+	truncation_set_owed(n, false);
+	inode_unlock(n);
+	abandon_if_unwanted(fs, n);
+}
+
+/* Before another use of n, store a truncation that is owed. Fails only if it
+ * still is. */
+static int commit_owed(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const int err = value_is_owed(n) ? writeback_commit(fs, c, n) : 0;
+
+	return value_is_owed(n) ? err : 0;
 }
 
 /* Before a change through h, which may be NULL, store or drop the O_TRUNC of
@@ -826,16 +824,25 @@ static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 static int commit_unless_merged(struct fs *fs, struct caller *c,
     struct inode *n, struct handle *h, bool appends)
 {
-	bool must_commit;
+	const int err = commit_owed(fs, c, n);
+	bool must_commit, follows_appends;
 
+	if (err)
+		return err;
+	follows_appends = h && cut_precedes_write(fs, c, h);
+	if (follows_appends && handle_is_truncating(h))
+		return commit_for(fs, c, n, h, false);
 	inode_lock(n);
+	if (follows_appends && !truncation_is_pending(n))
+		truncation_settle(n, NULL, false);
 	must_commit = !n->is_pending && truncation_is_pending(n);
 	must_commit &= !h || !h->truncation;
 	/* An append would replace a log, and leave its followers behind. */
-	must_commit &= appends || truncation_is_overtaken(
-				      &n->file->truncation, &n->attr.last);
+	must_commit &=
+	    appends || truncation_remainder(n) ||
+	    truncation_is_overtaken(&n->file->truncation, &n->attr.last);
 	inode_unlock(n);
-	return must_commit ? commit_for(fs, c, n, h) : 0;
+	return must_commit ? commit_for(fs, c, n, h, false) : 0;
 }
 
 static int value_write(
@@ -912,6 +919,11 @@ static void value_refresh(
 	entry_revalidate(fs, c, n);
 }
 
+static void value_advance(struct fs *, struct handle *h)
+{
+	h->is_outdated = true;
+}
+
 /* --- opening and closing */
 
 static int value_flush(
@@ -935,10 +947,28 @@ static int value_release(struct fs *fs, struct caller *c, struct handle *h)
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	if (handle_is_truncating(h) || entry_has_batch(n))
-		err = writeback_commit(fs, c, n);
-	if (err && entry_has_batch(n))
-		writeback_discard(fs, n, err);
+	if (entry_has_batch(n))
+		err = writeback_close(fs, c, n);
+	else if (handle_is_truncating(h))
+		err = commit_for(fs, c, n, NULL, true);
+	inode_end_io(n);
+	return err;
+}
+
+static int value_fsync(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	const bool truncates = handle_is_truncating(h);
+	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
+
+	if (err)
+		return err;
+	err = writeback_commit(fs, c, n);
+	/* Its opener now knows that the truncation has failed. */
+	if (err && truncates && !entry_has_batch(n)) {
+		value_discard(fs, n);
+		writeback_remove(fs, n);
+	}
 	inode_end_io(n);
 	return err;
 }
@@ -948,7 +978,7 @@ static const struct file_ops value_file_ops = {
     .write = value_write,
     .refuse = value_refuse,
     .flush = value_flush,
-    .fsync = entry_fsync,
+    .fsync = value_fsync,
     .release = value_release,
 };
 
@@ -1019,18 +1049,44 @@ static int finish_open(
 {
 	struct inode *n = h->inode;
 	const int err = entry_finish_open(fs, c, h);
+	struct shared_buf *found;
 
 	if (err)
 		return err;
+	found = truncates ? entry_newest_known(fs, n, 0) : NULL;
 	inode_lock(n);
 	if (truncates) {
-		truncation_begin(h);
+		truncation_begin(h,
+		    found && attr_is_same_version(&found->attr, &n->attr.last)
+			? found
+			: NULL);
 		n->kernel.outdated_views |=
 		    handle_writer_views(n) & ~inode_view_bit(h->view);
 	}
 	join_view(h);
 	inode_unlock(n);
+	shared_buf_unref(found);
 	return 0;
+}
+
+/* An overwrite in place may have come after the kernel's lookup, or after the
+ * reader h has fetched its snapshot. From now on, h has a claim. */
+static int join_generation(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	uint64_t size;
+	bool is_behind;
+	int err;
+
+	inode_lock(n);
+	is_behind = !n->is_superseded && handle_reads_old_generation(h);
+	inode_unlock(n);
+	err = is_behind ? update(fs, c, h, 0) : 0;
+	inode_lock(n);
+	size = h->snapshot ? h->snapshot->len : 0;
+	inode_unlock(n);
+	kernel_attr_cover_overwrite(h, size);
+	return err;
 }
 
 static int open_view(struct fs *fs, struct caller *c, struct handle *h)
@@ -1039,14 +1095,20 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 	struct shared_buf *first = NULL;
 	struct tally_attr attr;
 	bool truncates = false;
-	int err = entry_open(fs, c, h);
+	int err = value_is_owed(n) ? writeback_sync(fs, c, n) : 0;
 
+	if (!err || !value_is_owed(n))
+		err = entry_open(fs, c, h);
 	if (err)
 		return err;
 	h->ops = &value_file_ops;
 	h->grants = fs->grants;
 	if (defers_truncation(h)) {
 		truncates = true;
+		/* Without a history, only this can show what it has found. */
+		if (n->space == SPACE_CACHE && !n->is_pending &&
+		    value_get(fs, c, n, &first))
+			c->msg.text[0] = '\0';
 	} else if ((h->flags & O_CREAT) && !n->is_pending) {
 		attr_cache_last(n, &attr);
 		first = attr.size
@@ -1059,13 +1121,18 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 	shared_buf_unref(first);
 	if (err)
 		return err;
-	if (!truncates)
-		return finish_open(fs, c, h, false);
+	if (!truncates) {
+		err = finish_open(fs, c, h, false);
+		return err || handle_is_writable(h) ? err
+						    : join_generation(fs, c, h);
+	}
 	/* A change in flight would settle it without storing it. */
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	err = finish_open(fs, c, h, true);
+	err = commit_owed(fs, c, n);
+	if (!err)
+		err = finish_open(fs, c, h, true);
 	inode_end_io(n);
 	return err;
 }
@@ -1093,7 +1160,9 @@ const struct inode_ops value_ops = {
     .rebind = entry_rebind,
     .truncate = value_truncate,
     .commit = value_commit,
-    .discard = entry_discard_batch,
+    .discard = value_discard,
+    .is_unchecked = value_is_owed,
     .retain = value_retain,
     .refresh = value_refresh,
+    .advance = value_advance,
 };

@@ -5,17 +5,15 @@
  * Each write(2) is one replicated operation and returns its own result. An
  * O_TRUNC, and a creation that comes with it, is merged with the first write,
  * so "echo v >key" replaces a value atomically. Without a write it takes effect
- * at fsync or at the last close, unless another client has stored a new value
- * since the open.
+ * at fsync, at the last close or at the end of its lock (cut.h).
  *
  * Values bypass the page cache, except for mappings and splice(2). Each handle
  * holds a snapshot, and each read first advances it to the newest version of
- * the same generation (core/inode.h). A handle moves to another generation only
- * if it is writable, after a lock, beside a writer, or after an overwrite
- * through this mount. In the last two cases it finishes the old value first: it
- * moves when it starts again at offset 0 or, once the new value has changed in
- * place, reads past the end a second time. A removed file lives on in the
- * snapshots of its handles.
+ * the same generation (core/inode.h). It moves to another generation if it is
+ * writable or locked. Any other reader finishes the old value first: it moves
+ * when it starts again at offset 0, or reads again after the end was reported.
+ * core/overwrite.h has the exceptions. A removed file lives on in the snapshots
+ * of its handles.
  *
  * An open with O_TRUNC makes the kernel set the size of its node ID to 0,
  * before anything is stored. Lookups therefore return another view

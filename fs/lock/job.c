@@ -9,17 +9,25 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/thread.h"
 #include "fs/core/fs.h"
 #include "fs/lock/lock_priv.h"
+#include "fs/util/process.h"
+
+enum { ANCESTORS_MAX = 256 };
 
 struct job {
 	struct list link; /* in locks.jobs, oldest first */
 	uint64_t session;
 	uint64_t rollbacks;     /* remote_rollbacks() at the beginning */
 	struct job_group group; /* its id is 0 once it is empty */
+	struct process reaper;  /* its id is 0 if only the group is fenced */
+	uint64_t number;        /* identifies the record */
+	unsigned calls; /* in progress, by processes outside the group */
 	uint32_t uid;
 	int loss; /* why the first of its changes was discarded, or 0 */
 };
@@ -95,8 +103,24 @@ static int make_space(struct locks *l, struct caller *c, struct job_group group)
 	return 0;
 }
 
-int jobs_begin(struct locks *l, struct caller *c, struct job_group group)
+/* `tally lock` announces a job from a child of the group's leader. Any other
+ * caller could have anyone's process as its parent. */
+static struct process find_reaper(
+    const struct caller *c, pid_t thread, struct job_group group)
 {
+	const struct process reaper = process_get(process_get(group.id).parent);
+
+	if (process_get(thread).parent != group.id || reaper.id == 1)
+		return (struct process){0};
+	if (c->uid && !process_is_of_user(reaper.id, c->uid))
+		return (struct process){0};
+	return reaper;
+}
+
+int jobs_begin(struct locks *l, struct caller *c, pid_t thread)
+{
+	const struct job_group group = jobs_group_of(thread);
+	const struct process reaper = find_reaper(c, thread, group);
 	int err;
 
 	(void)pthread_mutex_lock(&l->mutex);
@@ -107,6 +131,8 @@ int jobs_begin(struct locks *l, struct caller *c, struct job_group group)
 		*j = (struct job){.session = c->fence.job,
 		    .rollbacks = remote_rollbacks(l->remote),
 		    .group = group,
+		    .reaper = reaper,
+		    .number = locks_next_id(l),
 		    .uid = c->uid};
 		list_add_tail(&l->jobs, &j->link);
 	}
@@ -151,17 +177,120 @@ bool jobs_end(struct locks *l, const struct caller *c, int *out_loss)
 	return is_known;
 }
 
-void jobs_fence(struct locks *l, struct caller *c, struct job_group group)
+static struct job *find_own(struct locks *l, const struct caller *c)
 {
+	list_each(p, &l->jobs)
+	{
+		struct job *j = job_of(p);
+
+		if (j->session == c->fence.job && j->uid == c->uid)
+			return j;
+	}
+	return NULL;
+}
+
+void jobs_close(struct locks *l, const struct caller *c)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + REMOTE_AWAY_MS;
+	struct job *j;
+
+	(void)pthread_mutex_lock(&l->mutex);
+	while ((j = find_own(l, c))) {
+		j->reaper.id = 0;
+		if (!j->calls || tally_clock_mono_ms() >= until_ms)
+			break;
+		(void)tally_cond_wait_ms(&l->changed, &l->mutex, LOCKS_TICK_MS);
+	}
+	(void)pthread_mutex_unlock(&l->mutex);
+}
+
+/* Fence c if it is in the group of a job. Otherwise return the start of the
+ * oldest reaper, or UINT64_MAX if no job has one. */
+static uint64_t fence_member(
+    struct locks *l, struct caller *c, struct job_group group)
+{
+	uint64_t oldest = UINT64_MAX;
+	bool is_member = false;
+
 	(void)pthread_mutex_lock(&l->mutex);
 	list_each(p, &l->jobs)
 	{
 		struct job *j = job_of(p);
 
+		if (j->reaper.id && kill(j->reaper.id, 0) && errno == ESRCH)
+			j->reaper.id = 0;
+		if (j->reaper.id)
+			oldest = MIN(oldest, j->reaper.started);
 		if (!job_covers_user(j, c) || !job_poll(j))
 			continue;
-		if (j->group.id == group.id && j->group.sid == group.sid)
+		if (j->group.id == group.id && j->group.sid == group.sid) {
 			job_fence(l, j, c);
+			is_member = true;
+		}
+	}
+	(void)pthread_mutex_unlock(&l->mutex);
+	return is_member ? UINT64_MAX : oldest;
+}
+
+/* Fence c if its ancestor is the reaper of a job, and return that job's number
+ * or 0. */
+static uint64_t fence_descendant(
+    struct locks *l, struct caller *c, struct process ancestor)
+{
+	uint64_t number = 0;
+
+	(void)pthread_mutex_lock(&l->mutex);
+	list_each(p, &l->jobs)
+	{
+		struct job *j = job_of(p);
+
+		if (j->reaper.id != ancestor.id ||
+		    j->reaper.started != ancestor.started)
+			continue;
+		job_fence(l, j, c);
+		j->calls++;
+		number = j->number;
+		break;
+	}
+	(void)pthread_mutex_unlock(&l->mutex);
+	return number;
+}
+
+uint64_t jobs_fence(struct locks *l, struct caller *c, pid_t thread)
+{
+	const uint64_t oldest = fence_member(l, c, jobs_group_of(thread));
+	struct process p =
+	    oldest == UINT64_MAX ? (struct process){0} : process_get(thread);
+	uint64_t number = 0;
+
+	/* No process is older than its ancestors. */
+	for (int i = 0;
+	     i < ANCESTORS_MAX && !number && p.id && p.started >= oldest; i++) {
+		const struct process parent = process_get(p.parent);
+
+		/* If that has just ended, the reaper may have taken its place.
+		 */
+		if (!parent.id && p.parent) {
+			p = process_get(thread);
+			continue;
+		}
+		p = parent;
+		number = p.id ? fence_descendant(l, c, p) : 0;
+	}
+	return number;
+}
+
+void jobs_leave(struct locks *l, uint64_t call)
+{
+	if (!call)
+		return;
+	(void)pthread_mutex_lock(&l->mutex);
+	list_each(p, &l->jobs)
+	{
+		struct job *j = job_of(p);
+
+		if (j->number == call && --j->calls == 0 && !j->reaper.id)
+			(void)pthread_cond_broadcast(&l->changed);
 	}
 	(void)pthread_mutex_unlock(&l->mutex);
 }

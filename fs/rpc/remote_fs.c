@@ -290,8 +290,11 @@ int remote_write(struct remote *r, struct caller *c, const struct remote_at *at,
 {
 	static const char *const modes[] = {"replace", "append", "at"};
 	struct remote_call k;
+	char etag[24];
 
 	call_init(&k, "fs_write", at);
+	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", w->revision);
+	k.request.if_match = w->revision ? etag : NULL;
 	call_body(&k, w->body);
 	remote_target_text(&k.target, "mode", modes[w->mode]);
 	if (w->mode == REMOTE_AT)

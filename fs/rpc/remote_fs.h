@@ -103,6 +103,7 @@ struct remote_write {
 	bool creates; /* TALLY_EEXIST if the entry exists */
 	uint32_t perm;
 	uint64_t ino_seed; /* see tally_ino_from_seed(); 0 = none */
+	uint64_t revision; /* as in struct remote_setattr */
 };
 
 int remote_write(struct remote *r, struct caller *c, const struct remote_at *at,

@@ -41,6 +41,7 @@ struct drop {
 	uint64_t ticket;
 	uint64_t id;
 	uint64_t size;
+	bool is_of_ends; /* see dropper_send_ends() */
 };
 
 /* Shared by the dropper and all workers. Tickets are served in order. */
@@ -89,10 +90,23 @@ static void dropper_raise(struct fuse_session *se, uint64_t id, uint64_t size)
 	(void)written; /* EFAULT */
 }
 
+static void dropper_drop_page(uint64_t id, uint64_t offset)
+{
+	struct fuse_notify_inval_inode_out one = {
+	    .ino = id, .off = (int64_t)offset, .len = 1};
+
+	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &one, sizeof(one));
+}
+
 static void dropper_drop(const struct drop *d)
 {
 	struct fuse_notify_inval_inode_out all = {.ino = d->id};
 
+	if (d->is_of_ends) {
+		dropper_drop_page(d->id, 0);
+		dropper_drop_page(d->id, d->size - 1);
+		return;
+	}
 	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
 	if (!d->size)
 		return;
@@ -263,10 +277,8 @@ void dropper_start(struct fuse_session *se)
 		(void)waitpid(child, NULL, 0);
 }
 
-uint64_t dropper_send(uint64_t id, uint64_t size)
+static uint64_t dropper_queue(struct drop d)
 {
-	struct drop d = {.id = id, .size = size};
-
 	if (!state.shared)
 		return 0;
 	(void)pthread_mutex_lock(&state.lock);
@@ -278,6 +290,17 @@ uint64_t dropper_send(uint64_t id, uint64_t size)
 	}
 	(void)pthread_mutex_unlock(&state.lock);
 	return d.ticket;
+}
+
+uint64_t dropper_send(uint64_t id, uint64_t size)
+{
+	return dropper_queue((struct drop){.id = id, .size = size});
+}
+
+uint64_t dropper_send_ends(uint64_t id, uint64_t size)
+{
+	return dropper_queue(
+	    (struct drop){.id = id, .size = size, .is_of_ends = true});
 }
 
 static bool dropper_is_running(void)

@@ -75,8 +75,10 @@ struct supervisor_handle {
 	uint32_t view; /* of the inode */
 	uint32_t uid;  /* the opener's */
 	uint32_t gid;
-	bool unstored; /* there are uncommitted writes */
-	bool locked;   /* lock is valid */
+	bool unstored;    /* there are uncommitted writes */
+	bool locked;      /* lock is valid */
+	uint8_t position; /* as in struct handle */
+	bool may_be_mapped;
 	struct supervisor_lock lock;
 };
 

@@ -79,7 +79,8 @@ struct caller {
 	uint64_t corrections; /* inode_corrections() at the start */
 	bool has_attr;        /* the inode's attributes were just received */
 	bool fills_pages;     /* a read for the kernel's page cache */
-	const struct handle *handle; /* that a GETATTR names, or NULL */
+	bool is_getattr;
+	const struct handle *handle; /* that it names, or NULL */
 	unsigned view; /* of the inode that the request names (core/inode.h) */
 	unsigned rebinds; /* of the inode, when the call was authorized */
 

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/env.h"
+#include "fs/util/process.h"
 
 #define BIT(signal) (UINT64_C(1) << ((signal)-1))
 
@@ -22,15 +23,6 @@ static const uint64_t requests_to_stop =
 static const uint64_t never_fatal = BIT(SIGCHLD) | BIT(SIGURG) | BIT(SIGWINCH) |
 				    BIT(SIGCONT) | BIT(SIGSTOP) | BIT(SIGTSTP) |
 				    BIT(SIGTTIN) | BIT(SIGTTOU);
-
-/* The /proc of another PID namespace would describe an unrelated thread. */
-static bool proc_is_ours(void)
-{
-	char self[16] = "";
-
-	return readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
-	       strtol(self, NULL, 10) == getpid();
-}
 
 /* Return the set in this line of /proc/PID/status if it has this name, or 0. */
 static uint64_t parse_set(const char *line, const char *name)
@@ -48,7 +40,7 @@ bool signals_are_harmless(pid_t thread)
 	FILE *status;
 
 	(void)snprintf(path, sizeof(path), "/proc/%d/status", (int)thread);
-	status = proc_is_ours() ? fopen(path, "re") : NULL;
+	status = process_proc_is_ours() ? fopen(path, "re") : NULL;
 	if (!status)
 		return false;
 	while (fgets(line, sizeof(line), status)) {
@@ -65,19 +57,5 @@ bool signals_are_harmless(pid_t thread)
 
 bool signals_get_umask(pid_t thread, mode_t *out)
 {
-	return thread && proc_is_ours() && tally_env_umask(thread, out);
-}
-
-void signals_process_name(pid_t pid, char *out, size_t size)
-{
-	char path[32];
-	FILE *comm;
-
-	(void)snprintf(path, sizeof(path), "/proc/%d/comm", (int)pid);
-	comm = proc_is_ours() ? fopen(path, "re") : NULL;
-	if (!comm || !fgets(out, (int)size, comm))
-		*out = '\0';
-	out[strcspn(out, "\n")] = '\0';
-	if (comm)
-		(void)fclose(comm);
+	return thread && process_proc_is_ours() && tally_env_umask(thread, out);
 }

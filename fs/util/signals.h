@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A caller's pending signals, umask and name, which FUSE does not report.
+ * A caller's pending signals and umask, which FUSE does not report.
  */
 #ifndef TALLY_FS_UTIL_SIGNALS_H
 #define TALLY_FS_UTIL_SIGNALS_H
@@ -12,9 +12,5 @@
 bool signals_are_harmless(pid_t thread);
 /* Get the umask of that thread. Returns false if /proc does not show it. */
 bool signals_get_umask(pid_t thread, mode_t *out);
-
-/* Copy the name of a process, without its arguments, to the size bytes at out.
- * The result is "" if /proc does not show it. */
-void signals_process_name(pid_t pid, char *out, size_t size);
 
 #endif

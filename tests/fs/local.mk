@@ -77,12 +77,14 @@ dist_check_SCRIPTS += \
 	tests/fs/test_moved.py \
 	tests/fs/test_open_blobs.py \
 	tests/fs/test_outcomes.py \
+	tests/fs/test_overwrite.py \
 	tests/fs/test_pages.py \
 	tests/fs/test_people.py \
 	tests/fs/test_permissions.py \
 	tests/fs/test_programs.py \
 	tests/fs/test_read_costs.py \
 	tests/fs/test_recipes.py \
+	tests/fs/test_lines.py \
 	tests/fs/test_listing_costs.py \
 	tests/fs/test_request_counts.py \
 	tests/fs/test_reclaim.py \

@@ -101,10 +101,10 @@ def test_bytes_of_conflicting_appends(cluster, hosts, size):
     with within_budget(cluster), opened(here, APPEND) as fd:
         os.write(fd, b"0")
         wait_for_replicas(cluster, data + b"0")
-        os.write(fd, b"second\n")
+        os.write(fd, second := b"2" * 1024)  # a line would be stored too soon
         put(there, b"first\n", APPEND)
         wait_for_replicas(cluster, data + b"0first\n")
-    assert_same(get(there), data + b"0first\nsecond\n")
+    assert_same(get(there), data + b"0first\n" + second)
 
 
 @pytest.mark.parametrize("spoil", SPOILS.values(), ids=SPOILS)

@@ -86,7 +86,7 @@ def test_name_of_an_open_file_is_current_after_a_lock(here, there, space):
     with opened(path, os.O_RDONLY) as fd, opened(f"{path}.lock", os.O_CREAT) as other:
         put(far, b"22")
         fcntl.flock(other, fcntl.LOCK_EX)
-        assert (os.stat(path).st_size, os.fstat(fd).st_size) == (2, 1)
+        assert (os.stat(path).st_size, os.fstat(fd).st_size) == (2, 2)
     put(f"{path}.2", b"")
     with opened(f"{path}.2", os.O_RDWR) as fd:
         os.unlink(f"{far}.2")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A failure to store a blob is reported, is final, and destroys nothing else."""
+"""A failure to store a blob is reported, and destroys nothing else. It is final, except for a
+shell's lines (test_lines.py)."""
 import contextlib
 import errno
 import fcntl
@@ -22,9 +23,12 @@ def in_blobs(here):
     os.chdir(f"{here}/blobs")
 
 
+BUFFER = b"x" * 1024  # looks like that of a program which checks close(2)
+
+
 def fail_to_store(here, name):
     fd = open_busy(name, CREATE, b"a new")
-    os.write(fd, b" report")
+    os.write(fd, BUFFER)
     with here.quota_reached():
         fails(errno.EDQUOT, os.close, fd)
 
@@ -86,14 +90,14 @@ def test_a_late_release_leaves_the_next_writers_data_alone(here, there, first, q
         socket.send_fds(sender, [b"."], [fd])
     with opened("late", CREATE) as fd:
         os.write(fd, b"one")
-        os.write(fd, b" half")
+        os.write(fd, BUFFER)
         with here.quota_reached() if quota else contextlib.nullcontext():
             receiver.close()
             for _ in range(10):  # nothing shows when the mount has served it
                 there.catch_up()
                 assert here.stored("blobs", "late") == b"one"
         os.write(fd, b", and the other")
-    assert here.stored("blobs", "late") == b"one half, and the other"
+    assert here.stored("blobs", "late") == b"one" + BUFFER + b", and the other"
 
 
 def test_a_late_release_stores_its_truncation_beside_an_open_log(here):
@@ -135,7 +139,7 @@ def test_the_end_of_a_lock_commits_only_the_writes_that_it_covers(sandbox, node,
             take(lock, fcntl.LOCK_EX)
         for writer in writers:
             with acting_as(writer):
-                os.write(fd, b"+")
+                os.write(fd, BUFFER)
         with acting_as(9):  # The user who took the lock counts, not the one who ends it.
             if ending == "close":
                 os.close(lock)
@@ -148,7 +152,7 @@ def test_the_end_of_a_lock_commits_only_the_writes_that_it_covers(sandbox, node,
         if ending == "close":
             wait_for(lambda: not mount.locks("lock", granted=True), "the release")
         committed = len(writers) if holder in (0, *writers) else 0
-        assert mount.stored("blobs", "data") == b"old" + b"+" * committed, (holder, writers)
+        assert mount.stored("blobs", "data") == b"old" + BUFFER * committed, (holder, writers)
         os.close(fd)
         if ending != "close":
             take(lock, fcntl.LOCK_UN)
@@ -191,7 +195,7 @@ def test_only_the_first_short_write_of_a_redirection_is_stored_at_once(here, fla
             os.close(os.dup(fd))
         os.write(fd, mmap.mmap(-1, size))  # aligned, so that the kernel does not split it
         if is_stored:
-            os.write(fd, b"2")
+            os.write(fd, BUFFER)
         assert len(here.stored("blobs", name)) == (size if is_stored else 0)
         os.close(os.dup(fd))  # as after `echo >&3`
         os.write(fd, b"3")
@@ -212,10 +216,10 @@ def test_a_line_is_not_stored_in_parts(here, flags, size):
 
 def test_a_quiet_log_stores_each_line_at_once(here):
     fd = open_busy("quiet", APPEND, b"1")
-    os.write(fd, b"2")
-    wait_for(lambda: here.stored("blobs", "quiet") == b"12", "the timer")
+    os.write(fd, BUFFER)
+    wait_for(lambda: here.stored("blobs", "quiet") == b"1" + BUFFER, "the timer")
     os.write(fd, b"3")
-    assert here.stored("blobs", "quiet") == b"123"
+    assert here.stored("blobs", "quiet") == b"1" + BUFFER + b"3"
     os.close(fd)
 
 
@@ -240,7 +244,7 @@ def test_a_refused_echo_is_no_loss_to_the_log(sandbox, node):
 
 def test_log_continues_after_a_failure(here):
     fd = open_busy("continued", APPEND, b"first\n")
-    os.write(fd, b"lost\n")
+    os.write(fd, BUFFER)
     with here.quota_reached():
         fails(errno.EDQUOT, os.fsync, fd)
     os.write(fd, b"stored\n")
@@ -250,7 +254,7 @@ def test_log_continues_after_a_failure(here):
 
 def test_lost_append_is_reported_to_its_writer_and_by_one_write(here):
     fd = open_busy("inherited", APPEND, b"first\n")
-    os.write(fd, b"lost\n")
+    os.write(fd, BUFFER)
     with here.quota_reached():
         join(fork(fails, errno.EDQUOT, os.close, fd))
     join(fork(os.close, fd))
@@ -264,7 +268,7 @@ def test_lost_append_is_reported_to_its_writer_and_by_one_write(here):
 
 def test_fsync_reports_a_lost_append_although_a_child_has_seen_it(here):
     fd = open_busy("synced", APPEND, b"first\n")
-    os.write(fd, b"lost\n")
+    os.write(fd, BUFFER)
     with here.quota_reached():
         join(fork(fails, errno.EDQUOT, os.close, fd))
     join(fork(fails, errno.EDQUOT, os.write, fd, b"refused\n"))
@@ -296,7 +300,7 @@ def test_removal_of_buffered_data_is_reported(here, there):
     for remove in os.unlink, replace:
         for notices_first in False, True:
             fd = open_busy("removed", APPEND, b"first\n")
-            os.write(fd, b"line\n")
+            os.write(fd, BUFFER)
             remove(f"{there}/blobs/removed")
             if notices_first:
                 os.fstat(fd)

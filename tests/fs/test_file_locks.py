@@ -389,3 +389,15 @@ def test_change_of_leader_affects_neither_holders_nor_waiters(sandbox, mounts):
         assert not (sandbox.dir / "ran").exists()
     assert waiter.wait() == 0 and (sandbox.dir / "ran").exists()
     assert "lock lost" not in mounts[2].log()
+
+
+@pytest.mark.parametrize("command", [
+    'flock "$0" true', 'flock -n "$0" true', 'exec 9<"$0"', 'bash -c \'exec 9<"$0"\' "$0"',
+    'ln -s "$(command -v busybox)" ash; ./ash -c \'exec 9<"$0"\' "$0"',
+    'echo \'#!/bin/bash\nexec 9<"$1"\' >script; chmod +x script; ./script "$0"'])
+def test_a_lock_on_a_directory_is_refused(here, command, tmp_path):
+    os.makedirs(directory := f"{here}/keys/app", exist_ok=True)
+    result = run("sh", "-ec", command, directory, cwd=tmp_path, status=None)
+    assert result.status and "No locks available" in result.err
+    assert b"lock a file in it" in get(f"{here}/ctl/last_error")
+    run("sh", "-ec", 'cd "$0"; echo *; ls; sync .; tar cf /dev/null .', directory)

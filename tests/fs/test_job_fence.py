@@ -56,9 +56,9 @@ def test_a_lost_job_changes_nothing(here, space, has_flock):
             mv {path} {path}2; rm {path}; echo stale >{path}2
             echo 'n 1' >{here}/ctl/bump && echo bumped
             echo stale >>{here}/events/fenced && echo published
-            setsid -w sh -c 'echo free >{path}3'""", 4)
+            setsid -w sh -c 'echo stale >{path}3'; true""", 4)
         assert result.out == "" and "No locks available" in result.err
-        assert [here.stored(space, f"{name}{n}") for n in ("", 2, 3)] == [b"next", None, b"free\n"]
+        assert [here.stored(space, f"{name}{n}") for n in ("", 2, 3)] == [b"next", None, None]
         job(here, f"echo 2 >>{path}", 0)
     assert here.stored(space, name) == cat(path) == b"next2\n"
 
@@ -97,12 +97,16 @@ def test_a_write_does_not_outlast_an_outage(sandbox, node):
                  "target=open(sys.argv[1], \"ab\", 0).write, args=[b\"x\"]).start()'", id="thread"),
     pytest.param("", "runuser -u nobody -- tee", id="runuser", marks=needs_root),
     pytest.param("unshare -pf", "tee", id="container", marks=needs_root),
+    pytest.param("", "timeout 60 tee", id="timeout"),
+    pytest.param("", "setsid -w tee", id="setsid"),
+    pytest.param("", "setsid -w setsid -f sh -c 'exec tee $0'", id="orphan"),
+    pytest.param("", "setsid -w runuser -u nobody -- tee", id="su", marks=needs_root),
     pytest.param("tally lock outer --", "tee", id="nested")])
-def test_every_member_of_the_group_is_fenced(here, wrapper, writer):
+def test_every_descendant_is_fenced(here, wrapper, writer):
     path = f"{here}/keys/member"
     put(path, b"next")
     os.chmod(path, 0o666)
-    result = job(here, f"{LOSE}; echo stale | {writer} {path}; true", 4, wrapper.split())
+    result = job(here, f"{LOSE}; echo stale | {writer} {path} | cat; true", 4, wrapper.split())
     assert "No locks available" in result.err
     assert here.stored("keys", "member") == b"next"
 
@@ -148,7 +152,7 @@ def test_the_end_of_a_job_stores_the_truncation_that_it_left_open(here, space, o
 
 
 @pytest.mark.parametrize("before, after, status", [
-    ("exec >>blobs/a; echo 1; echo 2", "exec >&-", 4),
+    ("exec >>blobs/a; echo 1; printf %1024s", "exec >&-", 4),
     ("exec 3>blobs/a", "exec 3>&-", 4),
     ("exec 3>keys/a", "exec 3>&-", 4),
     ("exec 3>keys/a", "echo 1 >&3", 4),
@@ -181,6 +185,16 @@ def test_a_descriptor_and_a_daemon_outlive_a_job(here, space):
             tally lock job true; echo 4 >&3"' | cat""", env=here.node.remote_env())
     assert here.stored(space, "outlives") == b"1\n2\n3\n"
     wait_for(lambda: here.stored(space, "outlives2") == b"4\n", "the daemon's write")
+
+
+def test_a_daemon_keeps_writing_while_its_job_ends(here, space):
+    daemon = 'i=0; while [ $((i += 1)) -le 300 ]; do echo $i || exit; done; echo done'
+    for n in range(5):
+        path = f"{here}/{space}/daemon{n}"
+        run("sh", "-ec", f"""tally lock job -- sh -c 'setsid -w setsid -f sh -c "$0" 2>&1 >>{path}
+                             until [ -s {path} ]; do :; done' "$0" | cat""", daemon,
+            env=here.node.remote_env())
+        assert cat(path).split() == [b"%d" % i for i in range(1, 301)] + [b"done"]
 
 
 @needs_root
@@ -245,7 +259,7 @@ def test_a_restart_of_the_mount_is_reported(mount):
 @pytest.mark.parametrize("restarts", [True, False])
 def test_a_job_fails_if_a_crash_of_the_mount_loses_its_writes(mount, restarts):
     victims = mount.worker if restarts else f"{mount.process.pid} {mount.worker}"
-    job(mount, f"""{{ echo stored; echo buffered; kill -9 {victims}; }} >>{mount}/blobs/log
+    job(mount, f"""{{ echo stored; printf %1024s; kill -9 {victims}; }} >>{mount}/blobs/log
                    {"until" if restarts else "while"} sync {mount}; do sleep 0.1; done""", 4)
     if not restarts:
         mount.wait()

@@ -43,12 +43,13 @@ def test_a_barrier_overtakes_a_slow_feed(sandbox, shared_node, option, space):
 
 @pytest.mark.parametrize("offset, expected", [(0, b"newer"), (1, b"ld")])
 def test_unread_input_shows_what_was_written_during_the_wait(here, space, offset, expected):
-    put(f"{here}/{space}/input", b"old")
+    more = b"." * (900_000 if offset else 0)  # the kernel reads a blob ahead
+    put(f"{here}/{space}/input", b"old" + more)
     with opened(f"{here}/{space}/input", os.O_RDONLY) as fd:
         os.read(fd, offset)
         store(here.node, f"{space}/input", b"newer")
         job = "tally", *here.node.remote_options(), "lock", "reader", "cat"
-        assert subprocess.check_output(job, stdin=fd, timeout=DEADLINE_S) == expected
+        assert subprocess.check_output(job, stdin=fd, timeout=DEADLINE_S) == expected + more
 
 
 def test_the_python_recipe_sees_the_previous_write(sandbox, shared_node):

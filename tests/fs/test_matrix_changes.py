@@ -334,11 +334,11 @@ def test_open_readers_keep_their_content(writer, near, late, space, replace):
 def test_tail_notices_replacement(writer, near, late, space, replace):
     def check(mount):
         name = f"{space}/named.{space}.{mount.name}.{replace.__name__}"
-        writer.create(name, b"the second value\n", b"first\n")
+        writer.create(name, b"second\n", b"the first value\n")
         with running("tail", "-s0.05", "--max-unchanged-stats=1", "-F", f"{mount}/{name}") as p:
-            expect_line(p, b"first\n")
-            replace(name, b"the second value\n")
-            expect_line(p, b"the second value\n")
+            expect_line(p, b"the first value\n")
+            replace(name, b"second\n")
+            expect_line(p, b"second\n")
             writer.append(name, LINE)
             expect_line(p, LINE)
 

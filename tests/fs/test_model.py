@@ -3,7 +3,11 @@
 directory. TEST_SEED selects other runs and conditions, and TEST_STEPS lengthens them.
 
 Two hosts take turns under a lock, and their files stay open meanwhile. Periods in which they work
-on a tree of names alternate with periods in which they share two files.
+on a tree of names alternate with periods in which they share two files. Readers stop at the start,
+middle and end of a file, truncations stay open across locks, and the space runs out.
+
+Only the two promises of SEMANTICS.md make a result differ from the local one. They are described
+at Handle.has_claim() and Trees.unstored().
 
 A lookup refreshes what a mount and its kernel know of a name, and so hides defects. Only the
 operations and an occasional comparison look up paths in a mount; all choices use the local tree.
@@ -23,8 +27,8 @@ import struct
 import sys
 
 import pytest
-from drawn import (NEIGHBOUR, TENANT, USER, brief, can_write, draw_call, new_cluster, range_lock,
-                   start_mount)
+from drawn import (NEIGHBOUR, TENANT, USER, brief, can_read, can_write, draw_call, new_cluster,
+                   range_lock, start_mount)
 
 from tallytest import RAW, run, seed, wait_for
 from tallytest.client import Client, acting_as
@@ -36,6 +40,7 @@ from tallytest.mount import CAN_RESEND, VALUE_MAX
 STEPS = int(os.environ.get("TEST_STEPS") or 1000)
 STEPS_PER_PERIOD = 125
 RUNS = 5
+READAHEAD = 128 << 10
 FLAGS = [os.O_RDONLY, os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_RDWR | os.O_CREAT,
          os.O_RDWR | os.O_APPEND, os.O_RDWR | os.O_TRUNC, CREATE, APPEND,
          os.O_RDWR | os.O_CREAT | os.O_EXCL]
@@ -46,14 +51,34 @@ class Handle:
 
     def __init__(self, flags, fds):
         self.flags, self.fds, self.inode = flags, fds, os.fstat(fds[0]).st_ino
-        self.may_hold_truncation = bool(flags & os.O_TRUNC)
-        self.may_keep_old_content = False
+        self.found = None  # the content that its O_TRUNC has yet to remove from the store
+        self.is_under_lock = False  # when it was opened
+        self.is_unwritten = bool(flags & os.O_TRUNC)
+        self.has_rival = False  # another truncation since its own
+        self.position = "start"  # or "middle" or "end"
+        self.was_paged = self.was_overwritten = False
+
+    def has_claim(self, space):
+        """Return whether this reader may keep overwritten content until it is synced."""
+        is_program = space == "blobs" and os.fstat(self.fds[0]).st_mode & 0o111
+        return self.position == "middle" or self.was_paged or is_program
 
 
 def attributes(path):
     st = os.lstat(path)
     # The size and link count of a directory depend on the file system.
     return st.st_mode, None if stat.S_ISDIR(st.st_mode) else (st.st_size, st.st_nlink)
+
+
+def inode_of(path):
+    return os.stat(path).st_ino if os.path.isfile(path) else None
+
+
+def read_all(fd):
+    data = b""
+    while more := os.pread(fd, 1 << 20, len(data)):
+        data += more
+    return data
 
 
 def is_free(path):
@@ -99,6 +124,7 @@ class Host:
         os.makedirs(f"{top}/tree", exist_ok=True)
         self.mount, self.root, self.key = mount, f"{top}/tree", f"{key}/tree"
         self.lock = os.open(f"{top}/lock", os.O_RDWR | os.O_CREAT, 0o666)
+        self.top = os.open(top, os.O_RDONLY | os.O_DIRECTORY)
         self.directories = []  # open ones, as a descriptor in each tree
         self.handles, self.has_crashed = [], False
 
@@ -120,10 +146,10 @@ class Host:
 class Trees:
     """A local directory, and one that the hosts take turns to use. Each call is printed."""
 
-    def __init__(self, directory, rng, api, tenant, space, hosts):
+    def __init__(self, directory, rng, api, admin, tenant, space, hosts):
         self.local, self.saved = directory / "tree", directory / "saved"
         self.random, self.api, self.tenant, self.space = rng, api, tenant, space
-        self.hosts, self.host = hosts, hosts[0]
+        self.admin, self.hosts, self.host = admin, hosts, hosts[0]
         self.saved_revision = None
         self.locked = None  # the Handle that has the lock, and the call that took it
         self.shares_files = False
@@ -177,29 +203,70 @@ class Trees:
         flags, paths = self.random.choice(FLAGS), self.paths(is_writable)
         if len(self.handles) == 6 or os.path.isdir(paths[0]):
             return
+        self.store_foreign_truncation(paths[0])
+        found = get(paths[0]) if flags & os.O_TRUNC and os.path.isfile(paths[0]) else b""
         fds = self.open(flags, paths)
-        if fds:
-            self.handles.append(Handle(flags, fds))
+        if not fds:
+            return
+        h = Handle(flags, fds)
+        self.handles.append(h)
         if flags & os.O_TRUNC:
-            self.record_replacement(paths[0])
+            self.record_overwrite(h.inode, h)
+            h.found, h.is_under_lock = found, bool(self.locked)
+        elif self.unstored(h.inode):
+            h.was_overwritten = True
 
-    def record_replacement(self, path):
-        """Earlier readers keep the old content until they lock or sync their descriptor."""
-        inode = os.stat(path).st_ino if os.path.isfile(path) else None
-        for h in (h for host in self.hosts for h in host.handles):
-            if self.space != "blobs" or h not in self.handles:
-                h.may_keep_old_content |= h.inode == inode and not can_write(h.flags)
+    def handles_of(self, inode, hosts=None):
+        return [h for host in hosts or self.hosts for h in host.handles if h.inode == inode]
 
-    def store_truncations(self):
-        """Until it is stored, only the writers of a value see an O_TRUNC. And until the
-        value is changed in place, that descriptor's first write would replace it once more."""
-        for h in self.handles:
-            if h.may_hold_truncation:
+    def unstored(self, inode, hosts=None):
+        """Return the handles whose O_TRUNC waits for a write. Until then, only the writers on
+        that host are sure to find the file empty."""
+        return [h for h in self.handles_of(inode, hosts) if h.found is not None]
+
+    def store_foreign_truncation(self, path):
+        """Only an append has the same effect whether or not it sees the old content."""
+        for host in self.hosts:
+            for h in self.unstored(inode_of(path), [host]) if host is not self.host else ():
                 self.both("fsync", os.fsync, h.fds)
-                size = os.fstat(h.fds[0]).st_size
-                self.both("ftruncate", lambda fd: os.ftruncate(fd, size), h.fds)
-                h.may_hold_truncation = False
-                self.record_replacement(f"/proc/self/fd/{h.fds[0]}")
+                self.record_store(h.inode, host)
+                self.host.catch_up()
+
+    def record_store(self, inode, host=None):
+        for h in self.unstored(inode, [host or self.host]):
+            h.found = None
+            self.record_overwrite(inode, h)
+
+    def record_overwrite(self, inode, writer=None):
+        others = [h for h in self.handles_of(inode) if h is not writer]
+        for h in others:
+            h.was_overwritten = not can_write(h.flags)
+            h.has_rival = True
+        if writer and any(h.is_unwritten for h in others):
+            writer.has_rival = True
+
+    def record_change(self, inode):
+        """A reader is no longer at the end once its mount has newer content."""
+        self.record_store(inode)
+        for h in self.handles_of(inode):
+            if h.position == "end":
+                h.position = "middle"
+
+    def record_read(self, inode, size, reader=None):
+        """The readers of a large blob share pages, which hides how far each has come."""
+        for h in self.handles_of(inode, [self.host]):
+            if self.space == "blobs" and size > READAHEAD:
+                h.was_paged |= h is not reader or h.position != "start"
+
+    def end_claims(self, inode):
+        """Let readers with a claim give it up. The others must follow at the next lock."""
+        readers = [h for h in self.handles_of(inode, [self.host]) if h.was_overwritten]
+        for h in readers:
+            if h.has_claim(self.space):
+                self.both("fsync", os.fsync, h.fds)
+            h.was_overwritten = False
+        if readers:
+            self.host.catch_up()
 
     def open_directory(self):
         """With O_PATH, the mount is not told, just as for a working directory."""
@@ -211,15 +278,22 @@ class Trees:
 
     def close(self, handle, host=None):
         self.both("close", os.close, handle.fds)
+        if handle.found is not None:
+            self.record_store(handle.inode, host)
         (host or self.host).handles.remove(handle)
         if self.locked and self.locked[0] is handle:
-            self.locked = None
+            self.record_unlock()
+
+    def record_unlock(self):
+        for h in self.handles:
+            if h.found is not None and (h.is_under_lock or h.inode == self.locked[0].inode):
+                self.record_store(h.inode)
+        self.locked = None
 
     def close_file(self):
         if self.handles:
             handle = self.random.choice(self.handles)
-            if handle.may_hold_truncation:
-                self.record_replacement(f"/proc/self/fd/{handle.fds[0]}")
+            self.store_foreign_truncation(f"/proc/self/fd/{handle.fds[0]}")
             self.close(handle)
 
     def close_files(self):
@@ -235,13 +309,77 @@ class Trees:
         name, call = draw_call(self.random, self.space, self.tenant, h.fds[0])
         if self.random.random() < 0.05:
             name, call = "fchmod", lambda fd: os.fchmod(fd, 0o640)
-        if sum(each.inode == h.inode for each in self.handles) > 1 and self.space != "blobs":
-            if h.may_hold_truncation or not can_write(h.flags):
-                self.store_truncations()
-        if h.may_keep_old_content:
-            self.both("fsync", os.fsync, h.fds)
-            h.may_keep_old_content = False
+        elif can_read(h.flags) and self.random.random() < 0.15:
+            name, call = "read all", read_all
+        self.store_foreign_truncation(f"/proc/self/fd/{h.fds[0]}")
+        if not can_write(h.flags):
+            if self.unstored(h.inode):
+                return
+            self.end_claims(h.inode)
+        verb, position = name.split()[0], os.lseek(h.fds[0], 0, os.SEEK_CUR)
         self.both(name, call, h.fds)
+        if verb in ("read", "pread", "sendfile"):
+            self.record_read(h.inode, os.fstat(h.fds[0]).st_size, h)
+            h.position = "end" if call is read_all else "middle"
+            h.was_paged |= verb == "sendfile"
+        elif verb == "fsync":
+            self.record_store(h.inode)
+        elif verb == "ftruncate":
+            self.record_truncate(h.inode)
+        elif verb in ("write", "pwrite") and int(name.split()[1]):
+            offset = position if verb == "write" else int(name.split()[3])
+            self.record_write(h, offset, int(name.split()[1]))
+
+    def record_truncate(self, inode):
+        for h in self.unstored(inode):
+            h.has_rival = True
+        self.record_change(inode)
+
+    def record_write(self, h, offset, size):
+        """Of two concurrent overwrites of a value, each takes effect at its first write."""
+        if h.is_unwritten and h.has_rival and offset == 0 and self.space != "blobs":
+            if os.fstat(h.fds[1]).st_size == size:
+                os.ftruncate(h.fds[0], size)
+        self.record_change(h.inode)
+        if h.is_unwritten:
+            self.record_overwrite(h.inode, h)
+        h.is_unwritten = False
+
+    @contextlib.contextmanager
+    def space_exhausted(self):
+        def set_limit(value):
+            self.admin.post("admin/limits/set",
+                            {"tenant": self.tenant, "limits": {"bytes_on_disk": value}})
+
+        set_limit(1)
+        yield
+        set_limit(0)
+        os.fsync(self.host.top)
+
+    def log_while_space_runs_out(self):
+        """Like a shell, check each write(2) and nothing else."""
+        paths = self.paths(is_writable)
+        self.store_foreign_truncation(paths[0])
+        # Another descriptor may have data in the buffer, and would report its loss.
+        if any(can_write(h.flags) for h in self.handles_of(inode_of(paths[0]), [self.host])):
+            return
+        flags = self.random.choice((CREATE, APPEND))
+        if not is_writable(paths[0]) or (inode_of(paths[0]) and len(get(paths[0])) > READAHEAD):
+            return
+        fds = self.open(flags, paths)
+        if not fds:
+            return
+        for line in b"first\n", b"second\n":
+            self.both("write", lambda fd, line=line: os.write(fd, line), fds)
+        with self.space_exhausted():
+            for line in b"third\n", b"fourth\n":
+                if outcome(os.write, fds[1], line) != "EDQUOT":
+                    os.write(fds[0], line)
+            assert outcome(os.close, fds[1]) in (None, "EDQUOT")
+            os.close(fds[0])
+        self.record_change(inode_of(paths[0]))
+        if flags == CREATE:
+            self.record_overwrite(inode_of(paths[0]))
 
     def use_name(self):
         size = draw_size(self.random, self.space)
@@ -268,13 +406,26 @@ class Trees:
                  "truncate": os.path.isfile, "read": os.path.isfile,
                  "rmdir": os.path.isdir, "listdir": os.path.isdir}
         paths = self.paths(suits.get(name, os.path.lexists))
-        if name in ("stat", "read", "write", "empty"):
-            self.store_truncations()
-        if name == "append" and self.space != "blobs" and os.path.isfile(paths[0]):
-            body = body[:VALUE_MAX - os.path.getsize(paths[0])]
+        inode = inode_of(paths[0])
+        if name != "append":
+            self.store_foreign_truncation(paths[0])
+        elif self.space != "blobs" and inode:
+            held = sum(len(h.found) for h in self.unstored(inode))
+            body = body[:max(VALUE_MAX - os.path.getsize(paths[0]) - held, 0)]
+        if name in ("stat", "read") and self.unstored(inode):
+            return
+        is_foreign = self.unstored(inode) and not self.unstored(inode, [self.host])
         self.both(name, calls[name], paths)
+        if not inode or is_foreign:
+            return
+        if name == "read":
+            self.record_read(inode, os.path.getsize(paths[0]))
+        elif name == "truncate":
+            self.record_truncate(inode)
+        elif name in ("write", "empty") or (name == "append" and body):
+            self.record_change(inode)
         if name in ("write", "empty"):
-            self.record_replacement(paths[0])
+            self.record_overwrite(inode)
 
     def make_directory(self):
         self.both("mkdir", os.mkdir, self.paths(is_free))
@@ -304,15 +455,20 @@ class Trees:
             self.new_names.append(os.path.relpath(targets[0], self.local))
 
     def end_turn(self):
-        """An unlock stores the writes that its lock covers, even those to other files."""
-        self.store_truncations()
-        if self.locked:
+        """An unlock stores the writes and truncations that were made under its lock. Any other
+        truncation stays open if the next host can find the file."""
+        is_locked = bool(self.locked)
+        if is_locked:
             handle, lock = self.locked
             self.both("unlock", lambda fd: lock(fd, fcntl.LOCK_UN), handle.fds)
-            self.locked = None
-        else:
-            for handle in (h for h in self.handles if can_write(h.flags)):
-                self.both("fsync", os.fsync, handle.fds)
+            self.record_unlock()
+        for h in (h for h in self.handles if can_write(h.flags)):
+            unstored = self.unstored(h.inode, [self.host])
+            if unstored and self.shares_files and all(each.found for each in unstored):
+                continue
+            if unstored or not is_locked:
+                self.both("fsync", os.fsync, h.fds)
+                self.record_store(h.inode)
         self.host.finish_closes()
 
     def change_host(self):
@@ -327,8 +483,11 @@ class Trees:
             return
         handle, lock = self.random.choice(self.handles), self.random.choice((fcntl.flock, range_lock))
         operation = fcntl.LOCK_EX if can_write(handle.flags) else fcntl.LOCK_SH
+        self.store_foreign_truncation(f"/proc/self/fd/{handle.fds[0]}")
         self.both(lock.__name__, lambda fd: lock(fd, operation), handle.fds)
-        self.locked, handle.may_keep_old_content = (handle, lock), False
+        self.locked = handle, lock
+        for h in self.handles:
+            h.is_under_lock = False
 
     def save_or_revert(self):
         """Remember the present state, or return to the remembered one."""
@@ -364,7 +523,8 @@ class Trees:
     def step(self):
         if self.shares_files:
             weights = {self.change_host: 20, self.use_name: 8, self.open_file: 12,
-                       self.use_handle: 70, self.close_file: 3}
+                       self.use_handle: 70, self.close_file: 6,
+                       self.log_while_space_runs_out: 2}
         else:
             weights = {self.use_name: 40, self.use_two_names: 40, self.make_directory: 5,
                        self.open_file: 5, self.use_handle: 15, self.close_file: 3,
@@ -400,6 +560,8 @@ def prepare(cluster, node, rng, tenant, space, client, as_user=False, has_prefix
     is the client's on `node`. The second is on the leader, and may be root's instead."""
     sandbox, leader = cluster.sandbox, cluster.leader()
     api = sandbox.enter_context(leader.client(tenant=tenant))
+    admin = sandbox.enter_context(leader.client())
+    admin.get("limits")  # connects as root
     directory = sandbox.dir / tenant
     directory.mkdir()
     if tenant != "default":
@@ -417,7 +579,7 @@ def prepare(cluster, node, rng, tenant, space, client, as_user=False, has_prefix
         with acting_as(USER, []) if as_user else contextlib.nullcontext():
             hosts = [Host(first, first if has_subdir else f"{first}/{space}/app", "app"),
                      Host(second, f"{second}/{space}/app", "app")]
-            Trees(directory, rng, api, tenant, space, hosts).run()
+            Trees(directory, rng, api, admin, tenant, space, hosts).run()
 
     return compare
 

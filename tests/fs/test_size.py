@@ -12,8 +12,11 @@ import pytest
 from drawn import send
 
 from tallytest import BUILD, run, wait_for
-from tallytest.files import APPEND, assert_same, fork, get, is_running, join, open_busy, opened, put
+from tallytest.files import (APPEND, assert_same, fork, get, is_running, join, open_busy, opened,
+                             put, wait_for_content)
 from tallytest.mount import Mount
+
+BUFFER = b"part" * 256  # is not taken for a line, and so is not stored promptly
 
 
 def repeat(call, *arguments):
@@ -36,13 +39,18 @@ def name(here, there, space):
     return name
 
 
-@pytest.fixture(params=["alone", "followed"])
+@pytest.fixture(params=["alone", "followed", "superseded"])
 def open_earlier(request, here, there):
-    """Opens a file, which another host then replaces with `body`. Only if it has both a writer
-    and a reader does it keep its inode."""
+    """Opens a file, which another host then replaces with `body`. An unread descriptor alone
+    makes the name get another inode."""
     def call(name, flags, body):
         put(f"{there}/{name}", b"old")
         here.catch_up()
+        if request.param == "superseded":
+            with opened(f"{here}/{name}", os.O_RDONLY) as unread:
+                put(f"{there}/{name}", body)
+                wait_for_content(f"{here}/{name}", body)
+                return os.open(f"/proc/self/fd/{unread}", flags)
         fd = os.open(f"{here}/{name}", flags)
         if request.param == "followed":
             os.open(f"{here}/{name}", os.O_RDONLY)
@@ -102,10 +110,10 @@ def test_an_earlier_descriptor_reads_half_of_an_overwrite_without_publishing_it(
     LOCKS[lock](earlier, f"{here}/{name}.lock")
     with opened(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC) as later:
         for count in range(1, 4):
-            os.write(later, b"part")
-            assert send(earlier, 99, 0) == os.pread(earlier, 99, 0) == b"part" * count
-            assert os.lseek(earlier, 0, os.SEEK_END) == 4 * count
-            assert get(f"{there}/{name}") == b"part"  # only the first write is not buffered
+            os.write(later, BUFFER)
+            assert send(earlier, 9999, 0) == os.pread(earlier, 9999, 0) == BUFFER * count
+            assert os.lseek(earlier, 0, os.SEEK_END) == len(BUFFER) * count
+            assert get(f"{there}/{name}") == b"precious"
 
 
 @pytest.mark.parametrize("flags", [os.O_RDONLY, os.O_RDWR])
@@ -209,7 +217,6 @@ def test_a_removed_blob_retains_the_writes_of_an_earlier_descriptor(here, open_e
 
 
 def test_a_holder_that_has_moved_on_sees_its_own_overwrites(here, there, name):
-    old = get(f"{here}/{name}")
     other, holder = (os.open(f"{here}/{name}", os.O_RDONLY) for _ in range(2))
     put(f"{there}/{name}", b"theirs")
     fcntl.flock(holder, fcntl.LOCK_EX)
@@ -223,9 +230,9 @@ def test_a_holder_that_has_moved_on_sees_its_own_overwrites(here, there, name):
     os.close(os.open(f"{here}/{name}", os.O_WRONLY | os.O_TRUNC))  # not a replacement
     put(f"{here}/{name}", body, APPEND)
     assert os.pread(holder, 99, 0) == body
-    put(f"{there}/{name}", b"not followed")
+    put(f"{there}/{name}", b"followed")
     here.catch_up()
-    assert [os.pread(fd, 9999, 0) for fd in (holder, other)] == [body, old]
+    assert [os.pread(fd, 9999, 0) for fd in (holder, other)] == [b"followed"] * 2
 
 
 @pytest.mark.parametrize("size", [10, 2000])
@@ -239,16 +246,6 @@ def test_a_follower_beside_a_writer_gets_the_content_that_its_size_describes(her
         os.write(log, b"line")
         assert_same(os.pread(fd, 9999, offset), body[offset:] + b"line")
         assert os.path.samestat(os.fstat(fd), os.stat(f"{here}/{name}"))  # or tail -F starts again
-
-
-def test_an_idle_writer_does_not_expose_later_readers_to_replacements(here, there, name):
-    os.open(f"{here}/{name}", APPEND)
-    put(f"{there}/{name}", b"first")
-    here.catch_up()
-    reader = os.open(f"{here}/{name}", os.O_RDONLY)
-    put(f"{there}/{name}", b"second")
-    here.catch_up()
-    assert os.pread(reader, 99, 0) == b"first"
 
 
 @pytest.mark.parametrize("change", [APPEND, os.O_WRONLY, os.O_WRONLY | os.O_TRUNC])
@@ -336,11 +333,12 @@ def test_a_reader_from_before_a_replacement_does_not_disturb_the_holder(here, th
 
 def test_a_lock_leaves_other_readers_the_replaced_content(here, there, name):
     """As when a script is deployed while it waits for a lock on itself."""
-    old = get(f"{here}/{name}")
+    put(f"{here}/{name}", old := b"#!/bin/sh\n" + os.urandom(999))
     script, lock = (os.open(f"{here}/{name}", os.O_RDONLY) for _ in range(2))
+    os.read(script, 9)
     put(f"{there}/{name}", b"new")
     fcntl.flock(lock, fcntl.LOCK_EX)
-    assert [os.pread(fd, 9999, 0) for fd in (script, lock, script)] == [old, b"new", old]
+    assert [os.pread(fd, 9999, 1) for fd in (script, lock, script)] == [old[1:], b"ew", old[1:]]
 
 
 def test_a_lock_waits_for_a_slow_refresh_without_losing_its_lease(sandbox, there, name):

@@ -227,6 +227,8 @@ def test_write_is_not_repeated_after_its_result_was_evicted(sandbox, node):
     fails(errno.EAGAIN, os.stat, f"{clock}/keys/log")
     with mount.paused():
         node.resume()
+        # An unchanged blob would show that its commit was not applied.
+        node.api.post("fs/setattr", {"space": "blobs", "path": "log", "gid": 0})
         for n in range(10):
             node.api.post("txn", {"id": f"read{n}", "then": [
                 {"op": "get", "key": "large"}, {"op": "set", "key": "other", "value": "1"}]})

@@ -111,7 +111,7 @@ def test_truncation_without_a_write_is_stored_by_fsync_and_close(here, space):
 
 @pytest.mark.parametrize("old, flag, expected", [
     (None, os.O_TRUNC, b"theirs"), (None, os.O_APPEND, b"theirs"), (b"", os.O_APPEND, b"theirs"),
-    (b"old", os.O_TRUNC, b"theirs"), (b"old", os.O_APPEND, b"")])
+    (b"old", os.O_TRUNC, b"theirs"), (b"old", os.O_APPEND, b"theirs")])
 def test_truncation_without_a_write_keeps_a_later_value(here, there, space, old, flag, expected):
     name = f"later-{'absent' if old is None else len(old)}-{flag}"
     if old is not None:
@@ -215,13 +215,18 @@ def test_truncation_is_stored_before_another_file_is_unlocked(here, there, space
 
 
 @pytest.mark.parametrize("output", [b"", b"x"])
-def test_an_unlock_of_another_file_does_not_disturb_a_slow_redirection(here, there, space, output):
-    """The mount cannot tell whether the holder of the lock has opened the file."""
+@pytest.mark.parametrize("opener", ["another session", "earlier"])
+def test_an_unrelated_unlock_does_not_disturb_a_slow_redirection(here, space, output, opener):
     path = f"{here}/{space}/slow"
     put(path, b"old")
-    with opened(f"{here}/keys/guard", os.O_CREAT) as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with (opened(f"{here}/keys/outer", os.O_CREAT) as outer,
+          opened(f"{here}/keys/guard", os.O_CREAT) as lock):
+        fcntl.flock(outer, fcntl.LOCK_EX)
+        if opener == "another session":
+            run("setsid", "-w", "flock", lock, pass_fds=[lock])
         with opened(path, CREATE) as fd:
+            if opener == "earlier":
+                fcntl.flock(lock, fcntl.LOCK_EX)
             fcntl.flock(lock, fcntl.LOCK_UN)
             assert here.stored(space, "slow") == b"old"
             os.fchmod(fd, 0o640)
@@ -229,23 +234,30 @@ def test_an_unlock_of_another_file_does_not_disturb_a_slow_redirection(here, the
     assert get(path) == here.stored(space, "slow") == output
 
 
+@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
 @pytest.mark.parametrize("release", [lambda fd: fcntl.flock(fd, fcntl.LOCK_UN), os.close],
                          ids=["unlock", "close"])
+@pytest.mark.parametrize("is_under_lock", [True, False])
 @pytest.mark.parametrize("end", ["close", "fsync", "append", "seek", "ftruncate", "write"])
-def test_a_truncation_that_outlasts_its_lock_keeps_the_next_holders_data(
-        here, there, space, release, end):
+def test_a_truncation_that_outlasts_a_lock_keeps_the_next_holders_data(
+        here, there, space, release, is_under_lock, end):
     name = f"{space}/{os.urandom(8).hex()}"
     put(f"{here}/{name}", b"old")
     ours, theirs = (os.open(f"{mount}/{name}.lock", os.O_CREAT) for mount in (here, there))
-    fcntl.flock(ours, fcntl.LOCK_EX)
+    if is_under_lock:
+        fcntl.flock(ours, fcntl.LOCK_EX)
     with opened(f"{here}/{name}", CREATE) as fd:
+        if not is_under_lock:
+            fcntl.flock(ours, fcntl.LOCK_EX)
         release(ours)
         fcntl.flock(theirs, fcntl.LOCK_EX)
+        assert get(f"{there}/{name}") == (b"" if is_under_lock else b"old")
         before = os.stat(f"{there}/{name}")
         put(f"{there}/{name}", b"+theirs", APPEND)
         os.utime(f"{there}/{name}", ns=(0, before.st_mtime_ns))
+        here.catch_up()
         if end == "fsync":
-            assert outcome(os.fsync, fd) == "ENOLCK"
+            os.fsync(fd)
         elif end == "append":
             put(f"{here}/{name}", b"+ours", APPEND)
         elif end == "seek":
@@ -254,14 +266,12 @@ def test_a_truncation_that_outlasts_its_lock_keeps_the_next_holders_data(
                 file.write(b"+ours")
         elif end == "ftruncate":
             with opened(f"{here}/{name}", os.O_WRONLY) as other:
-                os.ftruncate(other, 7)
-        elif end == "write":  # outside the lock, this overwrites their data on a disk too
+                os.ftruncate(other, 4)
+        elif end == "write":
             os.write(fd, b"new")
-    expected = {"append": b"old+theirs+ours", "seek": b"old+theirs+ours", "ftruncate": b"old+the",
-                "write": b"new"}.get(end, b"old+theirs")
+    expected = {"append": b"+theirs+ours", "seek": b"+theirs+ours", "ftruncate": b"+the",
+                "write": b"neweirs"}.get(end, b"+theirs")
     assert get(f"{here}/{name}") == here.stored(*name.split("/")) == expected
-    if end not in ("fsync", "write"):
-        assert b"before unlocking" in get(f"{here}/ctl/last_error")
 
 
 def test_refused_first_write_keeps_the_old_value(here):
@@ -286,12 +296,12 @@ def test_refused_overwrite_does_not_silently_empty_one_in_progress(here, space):
     put(path, b"old")
     first = os.open(path, CREATE)
     os.write(first, b"n")
-    os.write(first, b"ew")  # blobs/ buffers this one
+    os.write(first, rest := b"e" * 1024)  # blobs/ buffers this one
     second = os.open(path, CREATE)
     fails(errno.EFBIG, os.pwrite, second, b"x", 1 << 50)
     outcome(os.close, second)
     error = outcome(os.close, first)
-    assert get(path) == here.stored(space, "overlap") == (b"n" if error else b"new")
+    assert get(path) == here.stored(space, "overlap") == (b"n" if error else b"n" + rest)
 
 
 def test_refused_append_does_not_cancel_the_truncation_of_another(sandbox, node, space):

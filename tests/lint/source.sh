@@ -70,16 +70,17 @@ awk '
 # The process or thread ID of a request is 0 if the caller is in another PID
 # namespace, and does not identify a descriptor. The mount may only copy it into
 # a lock, which reports its owner. The supervisor knows its own processes.
-# The exceptions find the job of `tally lock`, and the signals and the umask of a
-# caller (doc/dev/design/mount.md).
+# The exceptions find the job of `tally lock`, and the signals, umask, session and
+# program of a caller (doc/dev/design/mount.md).
 # shellcheck disable=SC2046 # file names contain no spaces
 awk '
 	/^[ \t]*(\/\*|\*( |\/|$))/ { next }
 	FILENAME == "fs/fuse/ops_job.c" &&
-	    $0 == "\treturn jobs_group_of(fuse_req_ctx(o->req)->pid);" { next }
-	FILENAME == "fs/util/signals.c" { next }
+	    $0 == "\treturn fuse_req_ctx(o->req)->pid;" { next }
+	FILENAME == "fs/fuse/ops_job.c" && /jobs_group_of\(ops_thread/ { next }
+	FILENAME ~ /^fs\/util\/(signals|process)\.c$/ { next }
 	FILENAME == "fs/util/signals.h" || FILENAME == "fs/fuse/ops.c" {
-		if (/signals_(are_harmless|get_umask|process_name)\(/) next
+		if (/signals_(are_harmless|get_umask)\(/) next
 	}
 	FILENAME !~ /^fs\/lock\/job\.[ch]$/ && /(getpgid|getsid|jobs_group_of)\(/ {
 		print "FAIL: " FILENAME ":" FNR ": do not depend on the process group of a caller"

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Facts about a calling process, which FUSE does not report. The mount uses
+ * them only to be stricter. A number is 0 if the process is outside the mount's
+ * PID namespace, or has ended. Any thread.
+ */
+#ifndef TALLY_FS_UTIL_PROCESS_H
+#define TALLY_FS_UTIL_PROCESS_H
+
+#include <stdint.h>
+#include <sys/types.h>
+
+struct process {
+	pid_t id;
+	pid_t parent;
+	uint64_t started; /* in clock ticks since the boot */
+};
+
+/* Return false if /proc belongs to another PID namespace, and would describe
+ * unrelated processes. */
+bool process_proc_is_ours();
+
+/* Return the session (setsid(2)) of a thread. */
+pid_t process_session(pid_t thread);
+/* Describe a process or thread; all members are 0 if that is impossible. */
+struct process process_get(pid_t thread);
+/* Return true if a process belongs to this user. */
+bool process_is_of_user(pid_t id, uid_t uid);
+/* Return true if a thread runs flock(1) or a shell. */
+bool process_is_shell_or_flock(pid_t thread);
+/* Copy the name of a process, without its arguments, to the size bytes at out.
+ * The result is "" if /proc does not show it. */
+void process_name(pid_t id, char *out, size_t size);
+
+#endif
