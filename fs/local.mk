@@ -25,6 +25,7 @@ libfs_a_SOURCES = \
 	fs/blob/chunk_keepalive.h \
 	fs/blob/chunk_list.c \
 	fs/blob/chunk_list.h \
+	fs/blob/write.c \
 	fs/blob/transfer.c \
 	fs/blob/transfer.h \
 	fs/core/attr_cache.c \

@@ -103,8 +103,38 @@ int blob_set_base_to_list(struct inode *n, const struct blob_list *list,
 /* Record that the pending upload has changed, or that it equals the base. */
 void blob_set_dirty(struct inode *n, bool is_dirty);
 
-/* Return true if the edits are an O_TRUNC that no write has followed. */
+/* Return a new pending upload that equals the base. */
+struct pending *blob_pending_of_base(struct fs *fs, const struct blob *b);
+/* Record that the buffer has taken the place of all pending truncations. */
+void blob_settle_truncations(struct inode *n);
+/* Forget the edits and batched attributes. */
+void blob_drop_changes(struct fs *fs, struct inode *n);
+/* See inode_ops.commit. */
+int blob_commit(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Commit for a system call that tells h's user whether the data is stored.
+ * is_sync excludes a postponement. */
+int blob_settle(struct fs *fs, struct caller *c, struct handle *h,
+    bool is_sync) TALLY_MUST_CHECK;
+
+/* --- write.c, with the I/O lock held */
+
+/* Return true if the edits empty the blob, and do nothing else. */
+bool blob_has_only_truncation(const struct blob *b);
+/* The same, if that is an O_TRUNC. */
 bool blob_has_late_truncation(struct inode *n);
+/* Have a late truncation stored as a change in place, which followers see. */
+void blob_keep_followers(struct inode *n);
+/* Replace the pending upload, including any changes, by an empty one. */
+int blob_begin_replacement(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* See inode_ops and file_ops; blob_write() takes the lock itself. */
+bool blob_is_unchecked(struct inode *n);
+int blob_truncate(struct fs *fs, struct caller *c, struct inode *n,
+    uint64_t size) TALLY_MUST_CHECK;
+void blob_refuse(struct fs *fs, struct handle *h, int err);
+int blob_write(struct fs *fs, struct caller *c, struct handle *h,
+    struct file_write *w) TALLY_MUST_CHECK;
 
 /* --- commit.c, with the I/O lock held */
 
