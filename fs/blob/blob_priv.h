@@ -53,8 +53,11 @@ struct blob_inode {
 struct blob_file {
 	struct reader *reader;
 	struct chunk_keepalive_entry retained;
-	uint64_t generation;  /* when it was opened */
-	uint64_t tail_offset; /* owned by position.c */
+	uint64_t generation; /* when it was opened */
+
+	/* Owned by position.c, and protected by the file lock. */
+	uint64_t tail_offset; /* all from here on has been read */
+	uint64_t fetched;     /* bytes, since the last read at the start */
 
 	/* Protected by the I/O lock. */
 	bool has_lost;            /* writes, to a removal */

@@ -13,20 +13,32 @@
 /* The kernel's default, which one read(2) at the start can make it fetch. */
 constexpr uint64_t READAHEAD = 128 << 10;
 
+/* The file lock is held. */
+static void reach_end(struct handle *h)
+{
+	const bool is_executable =
+	    h->inode->attr.last.mode & (S_IXUSR | S_IXGRP | S_IXOTH);
+
+	/* Replaced content must outlast the pages that were fetched ahead. */
+	if (h->position < READ_ALL)
+		handle_set_position(
+		    h, h->snapshot || is_executable ? READ_ALL : READ_EOF);
+}
+
 void position_open(struct handle *h, uint64_t size)
 {
 	struct inode *n = h->inode;
 	const struct blob_inode *cached = blob_inode_of(n);
 
 	inode_lock(n);
-	if (n->attr.last.mode & (S_IXUSR | S_IXGRP | S_IXOTH))
-		handle_set_mapped(h);
 	if (h->keeps_pages && cached->has_program)
 		handle_set_mapped(h);
-	if (!size || (h->keeps_pages && size <= READAHEAD))
-		handle_set_position(h, READ_EOF);
-	else if (h->keeps_pages && !h->may_be_mapped)
-		kernel_attr_drop_ends(n, size);
+	if (!size || (h->keeps_pages && size <= READAHEAD)) {
+		reach_end(h);
+	} else if (h->keeps_pages && !h->may_be_mapped) {
+		kernel_attr_drop_page(n, 0);
+		kernel_attr_drop_page(n, size - 1);
+	}
 	inode_unlock(n);
 }
 
@@ -54,23 +66,31 @@ static uint64_t size_for(const struct handle *h)
 	return b->is_dirty ? b->size : b->base->attr.size;
 }
 
-void position_begin_read(struct handle *h, uint64_t offset, size_t len)
+void position_begin_read(
+    const struct caller *c, struct handle *h, uint64_t offset, size_t len)
 {
 	struct blob_file *f = h->data;
+	uint64_t size;
 
 	inode_lock(h->inode);
-	if (offset + len >= size_for(h)) {
+	size = size_for(h);
+	if (c->fills_pages && !h->uses_pages)
+		handle_set_mapped(h);
+	/* Requests overtake each other, so the last may not reach the end. */
+	f->fetched = offset ? f->fetched + len : len;
+	if (offset + len >= size ||
+	    f->fetched == roundup(size, (uint64_t)FS_BLOCK)) {
 		f->tail_offset = offset;
-		/* Replaced content must outlast the pages that are ahead. */
-		if (h->position < READ_ALL)
-			handle_set_position(
-			    h, h->snapshot ? READ_ALL : READ_EOF);
-	} else if (h->position >= READ_ALL &&
-		   offset + len + READAHEAD >= f->tail_offset) {
+		reach_end(h);
+	} else if (h->position < READ_ALL) {
+		handle_set_position(h, READ_MIDDLE);
+	} else if (offset + len + READAHEAD >= f->tail_offset) {
 		/* tail(1) searches backwards for the start of a line. */
 		f->tail_offset = MIN(f->tail_offset, offset);
 	} else {
 		handle_set_position(h, READ_MIDDLE);
+		if (h->uses_pages) /* or it could finish again unnoticed */
+			kernel_attr_drop_page(h->inode, size - 1);
 	}
 	if (h->uses_pages && offset == 0)
 		start_others(h);

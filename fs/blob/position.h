@@ -6,7 +6,8 @@
  * small blob, that shows nothing, so its reader counts as finished soon after
  * it may have begun. Of a larger one, the kernel is made to fetch the first and
  * the last page again after each open. Mappings look like reads, so a program
- * is recognized by its mode or its first bytes.
+ * is recognized by its first bytes. An execute bit is weaker evidence, since
+ * logs can have one too: its reader does not count as finished until it polls.
  *
  * Any thread. These functions take the file lock.
  */
@@ -19,7 +20,8 @@
  * reply must wait for kernel_attr_wait(). */
 void position_open(struct handle *h, uint64_t size);
 /* Record a read of len bytes, before it is served. */
-void position_begin_read(struct handle *h, uint64_t offset, size_t len);
+void position_begin_read(
+    const struct caller *c, struct handle *h, uint64_t offset, size_t len);
 /* Record the first bytes of the content that h reads. */
 void position_see_head(struct handle *h, struct tally_bytes head);
 

@@ -85,10 +85,13 @@ int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 	int err;
 
 	/* The kernel's reads of pages have been preceded by a GETATTR. */
-	if (is_reader && !h->uses_pages && !c->fills_pages)
+	if (is_reader && !h->uses_pages && !c->fills_pages) {
 		overwrite_release_idle(fs, c, h->inode);
+		if (offset == 0)
+			overwrite_rewind(fs, h);
+	}
 	if (is_reader)
-		position_begin_read(h, offset, len);
+		position_begin_read(c, h, offset, len);
 	err = read_once(fs, c, h, offset, len, out);
 	if (err == TALLY_EACCES) {
 		err = blob_renew_grants(fs, c, h->inode);

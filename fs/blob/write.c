@@ -136,16 +136,15 @@ void blob_keep_followers(struct inode *n)
 		blob_of(n)->is_replacement = false;
 }
 
-/* Store a late truncation, unless the write w through h takes its place. */
-static int commit_unless_merged(struct fs *fs, struct caller *c,
-    struct handle *h, const struct file_write *w)
+/* Store a late truncation, unless a write through h takes its place. */
+static int commit_unless_merged(
+    struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
 
 	if (!blob_has_late_truncation(n))
 		return 0;
-	if (handle_is_truncating(h) ? !cut_precedes_write(fs, c, h)
-				    : !w->appends)
+	if (handle_is_truncating(h) && !cut_precedes_write(fs, c, h))
 		return 0;
 	blob_keep_followers(n);
 	return writeback_commit(fs, c, n);
@@ -270,8 +269,7 @@ static int write_through(
 	if (is_alone)
 		return store_alone(fs, c, h);
 	err = blob_settle(fs, c, h, is_sync);
-	/* It cannot be separated from earlier lines, and is stored with them.
-	 */
+	/* It cannot be separated from earlier lines, so it waits too. */
 	return h->inode->file->deferred.is_postponed ? 0 : err;
 }
 
@@ -328,7 +326,7 @@ int blob_write(
 	err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	err = commit_unless_merged(fs, c, h, w);
+	err = commit_unless_merged(fs, c, h);
 	if (!err)
 		err = begin_change(fs, c, n);
 	is_alone = !b->is_dirty;

@@ -147,6 +147,7 @@ static bool track_generation(struct inode *n, const struct tally_attr *attr)
 	} else {
 		a->kept_size = a->last.size;
 		a->kept_mtime_ns = a->last.mtime_ns;
+		n->is_kept_long = overwrite_is_lasting(n);
 		n->is_superseded = true;
 	}
 	return true;
@@ -240,7 +241,7 @@ void attr_cache_forget_generation(struct inode *n)
 {
 	inode_lock(n);
 	n->generation = 0;
-	n->is_superseded = false;
+	n->is_superseded = n->is_kept_long = false;
 	inode_unlock(n);
 }
 

@@ -202,7 +202,7 @@ static void move_inode(struct inode *n, struct file *from, struct file *to)
 		(void)pthread_mutex_lock(&(a < b ? b : a)->lock);
 	list_each_safe(p, next, &from->handles)
 	{
-		if (list_of(p, struct handle, link)->inode != n)
+		if (handle_of(p)->inode != n)
 			continue;
 		list_del(p);
 		list_add_tail(&to->handles, p);

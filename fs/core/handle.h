@@ -91,12 +91,15 @@ struct handle {
 	bool is_outdated; /* the next read must use the current version */
 };
 
+static inline struct handle *handle_of(struct list *link)
+{
+	return list_of(link, struct handle, link);
+}
+
 /* Iterate over the handles of n's file, with the file lock held. */
 #define handle_each_of_file(h, n)                                              \
-	for (struct handle *h =                                                \
-		 list_of((n)->file->handles.next, struct handle, link);        \
-	     &h->link != &(n)->file->handles;                                  \
-	     h = list_of(h->link.next, struct handle, link))
+	for (struct handle *h = handle_of((n)->file->handles.next);            \
+	     &h->link != &(n)->file->handles; h = handle_of(h->link.next))
 /* The same for those of n alone. */
 #define handle_each(h, n) handle_each_of_file(h, n) if (h->inode == (n))
 

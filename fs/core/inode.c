@@ -623,7 +623,7 @@ static bool is_ino_in_use(struct inode_table *t, uint64_t ino)
 	for (const struct inode *n =
 		 inode_hash_chain(&t->hash, INODE_BY_INO, ino);
 	     n; n = n->next[INODE_BY_INO])
-		if (n->ino == ino && n->is_superseded && n->opens && !n->st_ino)
+		if (n->ino == ino && n->is_kept_long && n->opens && !n->st_ino)
 			return true;
 	return false;
 }

@@ -42,7 +42,8 @@
  *
  * 1. The kernel's size and pages describe the inode's generation, unless a
  *    writer or a reader that has moved on needs the present one.
- * 2. An open superseded inode and the file's current one differ in st_ino.
+ * 2. An open inode that is kept long and the file's current one differ in
+ *    st_ino.
  * 3. A superseded or removed inode becomes current again only by a rebind, and
  *    only while it is not open (fuse/ops_path.c).
  * 4. A directory's inode changes its parent only when the kernel renames it.
@@ -149,6 +150,7 @@ struct inode {
 	/* Changed by attr_cache.c under the file lock. */
 	_Atomic uint64_t generation; /* attr_generation(); 0 = not known yet */
 	_Atomic bool is_superseded;
+	_Atomic bool is_kept_long; /* overwrite_is_lasting(), at that time */
 
 	/* Protected by the table's lock. Virtual inodes are never renamed, so
 	 * their parent and name may be read without it. */
@@ -169,8 +171,7 @@ struct inode {
 
 	_Atomic(struct file *) file;
 
-	/* Protected by the file lock, except where their types say otherwise.
-	 */
+	/* Protected by the file lock, unless their types say otherwise. */
 	struct inode_attr attr;
 	struct inode_kernel kernel;
 	struct inode_content content;

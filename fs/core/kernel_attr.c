@@ -239,9 +239,9 @@ void kernel_attr_cover_overwrite(struct handle *h, uint64_t size)
 	inode_unlock(n);
 }
 
-void kernel_attr_drop_ends(struct inode *n, uint64_t size)
+void kernel_attr_drop_page(struct inode *n, uint64_t offset)
 {
 	/* It could cancel a reply that the writer is awaiting. */
 	if (!handle_find_writer(n))
-		n->kernel.ticket = dropper_send_ends(n->id, size);
+		n->kernel.ticket = dropper_send_page(n->id, offset);
 }

@@ -69,8 +69,8 @@ void kernel_attr_cover(struct handle *h, uint64_t size);
 /* The same for a stored file that another client has overwritten in place. The
  * reply must wait for kernel_attr_wait(). */
 void kernel_attr_cover_overwrite(struct handle *h, uint64_t size);
-/* With the file lock held: drop the first and last page of n, which has this
- * size. The reply must wait likewise. */
-void kernel_attr_drop_ends(struct inode *n, uint64_t size);
+/* With the file lock held: begin to drop the page of n at offset, unless n has
+ * a writer. */
+void kernel_attr_drop_page(struct inode *n, uint64_t offset);
 
 #endif

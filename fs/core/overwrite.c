@@ -54,6 +54,19 @@ bool overwrite_supersedes(const struct inode *n)
 	return is_claimed;
 }
 
+bool overwrite_is_lasting(const struct inode *n)
+{
+	handle_each(h, n)
+	{
+		if (claim_of(h) != CLAIM_USES)
+			continue;
+		if (h->may_be_mapped ||
+		    (h->uses_pages && h->position == READ_MIDDLE))
+			return true;
+	}
+	return false;
+}
+
 bool overwrite_awaits_barrier(const struct handle *h)
 {
 	if (handle_is_writable(h) || h->is_outdated)
@@ -143,6 +156,17 @@ void overwrite_release_idle(
 		    needs_release(h))
 			advance(fs, h);
 	}
+	inode_unlock(n);
+}
+
+void overwrite_rewind(struct fs *fs, struct handle *h)
+{
+	struct inode *n = h->inode;
+
+	inode_lock(n);
+	if (has_replaced_content(h) && h->position != READ_NOTHING &&
+	    !h->may_be_mapped && !n->attr.is_held)
+		advance(fs, h);
 	inode_unlock(n);
 }
 

@@ -35,6 +35,9 @@ enum { OVERWRITE_IDLE_MS = 1000 };
 
 /* Return true if an overwrite leaves n to its readers' old content. */
 bool overwrite_supersedes(const struct inode *n);
+/* Return true if no poll can make n's readers move on. Only then does the name
+ * need another st_ino, for `tail -F`, which would otherwise print it twice. */
+bool overwrite_is_lasting(const struct inode *n);
 /* Set n->attr.is_held for a superseded inode; see invariant 1. is_fstat says
  * that a GETATTR names no handle. */
 void overwrite_update(struct inode *n, bool is_fstat);
@@ -51,5 +54,8 @@ void overwrite_release_idle(
  * is_current says that n's attributes have been verified since. */
 void overwrite_release(
     struct fs *fs, struct inode *n, uint32_t uid, bool is_current);
+/* Let h move on, because it is about to read a blob from the start, without the
+ * page cache. */
+void overwrite_rewind(struct fs *fs, struct handle *h);
 
 #endif

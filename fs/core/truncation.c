@@ -11,7 +11,8 @@ static void move(struct handle *h, enum handle_truncation to)
 	    [TRUNC_NONE] = 1 << TRUNC_PENDING,
 	    [TRUNC_PENDING] =
 		1 << TRUNC_NONE | 1 << TRUNC_REFUSED | 1 << TRUNC_SUPERSEDED,
-	    [TRUNC_REFUSED] = 1 << TRUNC_NONE | 1 << TRUNC_SUPERSEDED,
+	    [TRUNC_REFUSED] =
+		1 << TRUNC_NONE | 1 << TRUNC_PENDING | 1 << TRUNC_SUPERSEDED,
 	    [TRUNC_SUPERSEDED] = 1 << TRUNC_NONE | 1 << TRUNC_SUPERSEDED,
 	};
 
@@ -68,6 +69,14 @@ void truncation_adopt(struct inode *n)
 	set_found(
 	    n, (struct file_truncation){
 		   .generation = began_empty ? attr_generation(theirs) : 0});
+}
+
+void truncation_resume(struct handle *h)
+{
+	if (h->truncation == TRUNC_REFUSED)
+		move(h, TRUNC_PENDING);
+	else if (h->truncation == TRUNC_SUPERSEDED)
+		move(h, TRUNC_NONE);
 }
 
 void truncation_set_owed(struct inode *n, bool is_owed)

@@ -14,7 +14,8 @@
  *                              its first write, or a change in place
  *
  * A PENDING truncation is stored at the last close. The others are not, but the
- * first write to a value still replaces it.
+ * first write to a value still replaces it, unless truncation_resume() says
+ * otherwise.
  *
  * If that store fails for a while, the file *owes* the truncation, and the
  * timer repeats it (writeback.h).
@@ -49,11 +50,13 @@ void truncation_settle(
 void truncation_refuse(
     struct fs *fs, struct inode *n, const struct handle *writer, int err);
 
+/* Record that h's first write is not to replace the file after all. If that was
+ * refused before, its truncation is PENDING again. */
+void truncation_resume(struct handle *h);
 /* Record whether n's file owes its truncation. */
 void truncation_set_owed(struct inode *n, bool is_owed);
 
-/* Return true if n's file owes a truncation, or any of its handles is PENDING.
- */
+/* Return true if n's file owes a truncation, or has a PENDING handle. */
 bool truncation_is_pending(const struct inode *n);
 /* Return true if this version shows that what t found is gone. */
 bool truncation_is_overtaken(

@@ -201,8 +201,7 @@ void writeback_leave(struct fs *fs, struct inode *n)
 		return;
 	inode_lock(n);
 	if (!list_empty(&f->handles))
-		heir = inode_ref(fs->inodes,
-		    list_of(f->handles.next, struct handle, link)->inode);
+		heir = inode_ref(fs->inodes, handle_of(f->handles.next)->inode);
 	inode_unlock(n);
 	if (!heir) {
 		n->ops->discard(fs, n);
@@ -303,8 +302,7 @@ static bool is_of_user(const struct file_deferred *d, uint32_t uid)
 	return d->uid == uid || d->opener == uid;
 }
 
-/* Return a NULL-terminated array of references to inodes of the selected files.
- */
+/* Return a NULL-terminated array of references, one for each selected file. */
 static struct inode **collect(
     struct writeback *w, select_fn *is_selected, const void *arg)
 {
@@ -526,8 +524,7 @@ static void commit_due(struct writeback *w, tally_msec due_ms)
 		struct caller timer = {.is_job = true};
 
 		if (!inode_begin_io(&timer, *p)) {
-			/* A failure is logged, and retried after an interval.
-			 */
+			/* A failure is logged, and retried later. */
 			if (reschedule(w, *p, due_ms) &&
 			    writeback_commit(w->fs, &timer, *p))
 				(void)reschedule(w, *p, INT64_MAX);

@@ -88,7 +88,7 @@ static void free_handles(struct inode *n, void *fs)
 	struct list *all = &n->file->handles;
 
 	while (!list_empty(all))
-		handle_free(fs, list_of(all->next, struct handle, link));
+		handle_free(fs, handle_of(all->next));
 }
 
 void ops_free_handles(struct fs *fs)

@@ -15,8 +15,8 @@
 enum {
 	/* A write that follows its open so soon replaces the file without a
 	 * further request, as if both had happened together. */
-	PROMPT_MS = 100,
-	VERSIONS_MAX = 16, /* that cut_was_done() examines */
+	PROMPT_MS = 20,
+	VERSIONS_MAX = 64, /* that cut_was_done() examines */
 	CONFLICTS_MS = 3000,
 };
 
@@ -29,10 +29,9 @@ bool cut_precedes_write(struct fs *fs, const struct caller *c, struct handle *h)
 	inode_lock(n);
 	is_prompt = tally_clock_mono_ms() - h->position_ms < PROMPT_MS &&
 		    h->truncator.grants == fs->grants;
-	replaces =
-	    h->truncation == TRUNC_PENDING || h->truncation == TRUNC_SUPERSEDED;
+	replaces = h->truncation != TRUNC_NONE;
 	inode_unlock(n);
-	if (is_prompt || !replaces)
+	if (!replaces || (is_prompt && !(h->flags & O_APPEND)))
 		return false;
 	if (n->is_pending && entry_adopt(fs, &probe, n))
 		return false; /* the write reports that */
@@ -124,8 +123,9 @@ static int try_cut(struct fs *fs, struct caller *c, struct inode *n,
 	struct tally_buf now;
 	int err = remote_read(fs->remote, c, at, 0, out, &now);
 
-	if (!err && (!may_continue(fs, c, n, out) ||
-			(old.len == len && memcmp(old.p, now.p, len) != 0))) {
+	if (!err &&
+	    (!may_continue(fs, c, n, out) ||
+		(old.p && old.len == len && memcmp(old.p, now.p, len) != 0))) {
 		*out_is_needless = true;
 		err = TALLY_EPRECOND;
 	}

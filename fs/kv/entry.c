@@ -962,8 +962,8 @@ static int list_local_xattrs(struct inode *n, struct tally_buf *out)
 	return out->err;
 }
 
-/* Append n's local attributes to out, as x changes them. The file lock is held.
- */
+/* Append n's local attributes to out, as x changes them. The file lock is
+ * held. */
 static int edit_local_xattrs(const struct inode *n,
     const struct remote_setxattr *x, struct tally_buf *out)
 {

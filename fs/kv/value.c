@@ -819,28 +819,28 @@ static int commit_owed(struct fs *fs, struct caller *c, struct inode *n)
 	return value_is_owed(n) ? err : 0;
 }
 
-/* Before a change through h, which may be NULL, store or drop the O_TRUNC of
- * other handles, unless the two can be merged. */
-static int commit_unless_merged(struct fs *fs, struct caller *c,
-    struct inode *n, struct handle *h, bool appends)
+/* Before a change through h, which may be NULL, store or drop a pending
+ * O_TRUNC, unless the two can be merged. */
+static int commit_unless_merged(
+    struct fs *fs, struct caller *c, struct inode *n, struct handle *h)
 {
 	const int err = commit_owed(fs, c, n);
-	bool must_commit, follows_appends;
+	bool must_commit;
 
 	if (err)
 		return err;
-	follows_appends = h && cut_precedes_write(fs, c, h);
-	if (follows_appends && handle_is_truncating(h))
-		return commit_for(fs, c, n, h, false);
+	must_commit = h && cut_precedes_write(fs, c, h);
 	inode_lock(n);
-	if (follows_appends && !truncation_is_pending(n))
-		truncation_settle(n, NULL, false);
-	must_commit = !n->is_pending && truncation_is_pending(n);
-	must_commit &= !h || !h->truncation;
-	/* An append would replace a log, and leave its followers behind. */
-	must_commit &=
-	    appends || truncation_remainder(n) ||
-	    truncation_is_overtaken(&n->file->truncation, &n->attr.last);
+	if (must_commit) {
+		truncation_resume(h);
+	} else if (h) {
+		must_commit = h->truncation == TRUNC_NONE;
+	} else { /* ftruncate(2) does not say whose it is */
+		must_commit = truncation_remainder(n) ||
+			      truncation_is_overtaken(
+				  &n->file->truncation, &n->attr.last);
+	}
+	must_commit &= truncation_is_pending(n);
 	inode_unlock(n);
 	return must_commit ? commit_for(fs, c, n, h, false) : 0;
 }
@@ -856,7 +856,7 @@ static int value_write(
 
 	if (err)
 		return err;
-	err = commit_unless_merged(fs, c, h->inode, h, w->appends);
+	err = commit_unless_merged(fs, c, h->inode, h);
 	if (!err)
 		err = change(fs, c, h->inode, h, ch, true);
 	if (!err && !h->replaced_at && h->flags & O_TRUNC &&
@@ -877,7 +877,7 @@ static int value_truncate(
 	/* If it was removed just now, the caller may have meant the name. */
 	const bool was_removed = n->is_removed;
 	const struct change ch = {.mode = REMOTE_AT, .offset = size};
-	const int err = commit_unless_merged(fs, c, n, NULL, false);
+	const int err = commit_unless_merged(fs, c, n, NULL);
 
 	return err ? err : change(fs, c, n, NULL, ch, was_removed);
 }

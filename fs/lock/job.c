@@ -268,8 +268,7 @@ uint64_t jobs_fence(struct locks *l, struct caller *c, pid_t thread)
 	     i < ANCESTORS_MAX && !number && p.id && p.started >= oldest; i++) {
 		const struct process parent = process_get(p.parent);
 
-		/* If that has just ended, the reaper may have taken its place.
-		 */
+		/* If that has just ended, the reaper may be the parent. */
 		if (!parent.id && p.parent) {
 			p = process_get(thread);
 			continue;

@@ -41,7 +41,8 @@ struct drop {
 	uint64_t ticket;
 	uint64_t id;
 	uint64_t size;
-	bool is_of_ends; /* see dropper_send_ends() */
+	uint64_t offset;
+	bool is_of_page; /* drop only the one at offset */
 };
 
 /* Shared by the dropper and all workers. Tickets are served in order. */
@@ -90,29 +91,17 @@ static void dropper_raise(struct fuse_session *se, uint64_t id, uint64_t size)
 	(void)written; /* EFAULT */
 }
 
-static void dropper_drop_page(uint64_t id, uint64_t offset)
-{
-	struct fuse_notify_inval_inode_out one = {
-	    .ino = id, .off = (int64_t)offset, .len = 1};
-
-	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &one, sizeof(one));
-}
-
 static void dropper_drop(const struct drop *d)
 {
-	struct fuse_notify_inval_inode_out all = {.ino = d->id};
+	struct fuse_notify_inval_inode_out range = {
+	    .ino = d->id, .off = (int64_t)d->offset, .len = d->is_of_page};
 
-	if (d->is_of_ends) {
-		dropper_drop_page(d->id, 0);
-		dropper_drop_page(d->id, d->size - 1);
-		return;
-	}
-	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
+	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &range, sizeof(range));
 	if (!d->size)
 		return;
 	dropper_raise(state.se, d->id, d->size);
 	/* That has left a page, which would split the next readahead in two. */
-	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
+	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &range, sizeof(range));
 }
 
 /* If the process outlives all workers, a drop is waiting for a request. */
@@ -297,10 +286,10 @@ uint64_t dropper_send(uint64_t id, uint64_t size)
 	return dropper_queue((struct drop){.id = id, .size = size});
 }
 
-uint64_t dropper_send_ends(uint64_t id, uint64_t size)
+uint64_t dropper_send_page(uint64_t id, uint64_t offset)
 {
 	return dropper_queue(
-	    (struct drop){.id = id, .size = size, .is_of_ends = true});
+	    (struct drop){.id = id, .offset = offset, .is_of_page = true});
 }
 
 static bool dropper_is_running(void)

@@ -36,8 +36,8 @@ void dropper_start(struct fuse_session *se);
  * is then raised to it. Does not block. Returns a ticket, or 0 if there is no
  * dropper. Any thread. */
 uint64_t dropper_send(uint64_t id, uint64_t size);
-/* The same for only the first and the last page of a file of this size. */
-uint64_t dropper_send_ends(uint64_t id, uint64_t size);
+/* The same for only the page at offset. */
+uint64_t dropper_send_page(uint64_t id, uint64_t offset);
 /* Wait for the drop with this ticket, which may be 0, within the limits above,
  * or until c, unless it is NULL, is interrupted.
  * Any thread, with no lock held. */

@@ -136,15 +136,24 @@ def test_two_silent_jobs_keep_a_line_that_recurs(here, there, space):
     assert get(f"{here}/{space}/errors") == b"disk failed\n"
 
 
+@pytest.mark.parametrize("writer", ["opener", "refused opener", "other"])
 @pytest.mark.parametrize("old", [None, b"", b"yesterday\n"])
-def test_a_late_first_write_keeps_appended_lines(here, there, space, old):
+def test_a_late_first_write_keeps_appended_lines(here, there, space, old, writer):
+    if (space, old, writer) in [("keys", None, "refused opener"), ("blobs", old, "refused opener")]:
+        writer = "opener"  # there, a refusal ends the use of the descriptor
     name = f"{space}/{os.urandom(8).hex()}"
     if old is not None:
         put(f"{here}/{name}", old)
     with opened(f"{here}/{name}", CREATE | os.O_APPEND) as fd:
+        if writer == "refused opener":
+            with here.quota_reached():
+                fails(errno.EDQUOT, os.write, fd, b"x" * 99_999)
         put(f"{there}/{name}", b"theirs\n", APPEND)
-        here.catch_up()
-        os.write(fd, b"ours\n")
+        if writer == "other":
+            put(f"{here}/{name}", b"ours\n", APPEND)
+        else:
+            here.catch_up()
+            os.write(fd, b"ours\n")
     assert get(f"{here}/{name}") == b"theirs\nours\n"
 
 

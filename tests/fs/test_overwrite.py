@@ -9,6 +9,7 @@ import os
 import select
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -21,6 +22,7 @@ FOLLOWERS = {
     "tail": ["tail", "-s0.05", "-f"],
     "tail_name": ["tail", "-s0.05", "-F"],
     "tail_nothing": ["tail", "-s0.05", "-n0", "-f"],
+    "tail_nothing_name": ["tail", "-s0.05", "-n0", "-F"],
     "tail_all": ["tail", "-s0.05", "-n+1", "-f"],
     "busybox": ["busybox", "tail", "-f"],
 }
@@ -31,6 +33,11 @@ while True:
     print(file.read().splitlines()[-1].decode(), flush=True)
     time.sleep(0.02)"""
 names = (f"file{n}" for n in itertools.count())
+
+
+@pytest.fixture(scope="module")
+def uncached(module_sandbox, shared_node):
+    return Mount(module_sandbox, shared_node, "uncached", "cache=none").start()
 
 
 def text(size, word=b"old"):
@@ -64,8 +71,9 @@ def running(*command, **options):
 
 
 def wait_for_line(process, line):
-    seen = b""
+    seen, until = b"", time.monotonic() + DEADLINE_S
     while not seen.endswith(line):
+        assert time.monotonic() < until, f"no {line} in {seen[-99:]}"
         assert select.select([process.stdout], [], [], DEADLINE_S)[0], f"no {line} in {seen[-99:]}"
         seen = seen[-99:] + process.stdout.read(1 << 20)
 
@@ -78,12 +86,15 @@ def has_position(process, path, position):
     return False
 
 
-@pytest.mark.parametrize("size, is_cached", [(SMALL, False), (SMALL, True), (LARGE, True)])
+@pytest.mark.parametrize("size, is_cached, mode",
+                         [(SMALL, False, 0o644), (SMALL, True, 0o755), (LARGE, True, 0o644)])
 @pytest.mark.parametrize("follower", FOLLOWERS)
-def test_tail_follows_each_run_of_a_job(here, there, space, follower, size, is_cached):
+def test_tail_follows_each_run_of_a_job(here, there, space, follower, size, is_cached, mode):
     file = File(here, there, space, text(size - 4) + b"end\n", is_cached)
+    os.chmod(file.path, mode)
+    inode = os.stat(file.path).st_ino
     with running(*FOLLOWERS[follower], file.path) as tail:
-        if follower == "tail_nothing":
+        if "-n0" in FOLLOWERS[follower]:
             wait_for(lambda: has_position(tail, file.path, size), "tail to reach the end")
         else:
             wait_for_line(tail, b"end\n")
@@ -92,6 +103,7 @@ def test_tail_follows_each_run_of_a_job(here, there, space, follower, size, is_c
             wait_for_line(tail, b"go\n")
             put(file.far, word + b"\n", APPEND)
             wait_for_line(tail, word + b"\n")
+        assert os.stat(file.path).st_ino == inode  # or tail -F would print it all again
 
 
 @pytest.mark.parametrize("size", [SMALL, LARGE])
@@ -108,10 +120,10 @@ def test_tail_catches_up_when_a_copy_has_finished(here, there, space, size):
         wait_for_line(tail, b"go\n")
 
 
-@pytest.mark.parametrize("is_cached", [False, True])
+@pytest.mark.parametrize("cache", ["cold", "warm", "none"])
 @pytest.mark.parametrize("size", [SMALL, LARGE])
-def test_a_service_that_rewinds_sees_each_overwrite(here, there, space, size, is_cached):
-    file = File(here, there, space, text(size), is_cached)
+def test_a_service_that_rewinds_sees_each_overwrite(here, uncached, there, space, size, cache):
+    file = File(uncached if cache == "none" else here, there, space, text(size), cache == "warm")
     with running(sys.executable, "-ISc", REWINDER, file.path) as service:
         wait_for_line(service, b"old\n")
         for word in b"longer", b"new":
@@ -120,9 +132,9 @@ def test_a_service_that_rewinds_sees_each_overwrite(here, there, space, size, is
 
 
 @pytest.mark.parametrize("lock", ["flock", "mkdir", "sync"])
-@pytest.mark.parametrize("options", [[], ["cache=none"]], ids=["cached", "uncached"])
-def test_an_unread_input_moves_on_at_a_lock(sandbox, shared_node, there, space, options, lock):
-    here = Mount(sandbox, shared_node, "mount", *options).start()
+@pytest.mark.parametrize("host", ["here", "uncached"])
+def test_an_unread_input_moves_on_at_a_lock(request, there, space, host, lock):
+    here = request.getfixturevalue(host)
     with contextlib.ExitStack() as stack:
         inputs = []
         for size, is_cached in [(SMALL, False), (SMALL, True), (LARGE, False), (LARGE, True)] * 3:

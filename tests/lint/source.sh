@@ -78,7 +78,8 @@ awk '
 	FILENAME == "fs/fuse/ops_job.c" &&
 	    $0 == "\treturn fuse_req_ctx(o->req)->pid;" { next }
 	FILENAME == "fs/fuse/ops_job.c" && /jobs_group_of\(ops_thread/ { next }
-	FILENAME ~ /^fs\/util\/(signals|process)\.c$/ { next }
+	FILENAME ~ /^fs\/util\/(signals|process)\.c$/ || FILENAME == "fs/util/process.h" { next }
+	/^pid_t ops_thread\(|_Atomic pid_t session;/ { next }
 	FILENAME == "fs/util/signals.h" || FILENAME == "fs/fuse/ops.c" {
 		if (/signals_(are_harmless|get_umask)\(/) next
 	}

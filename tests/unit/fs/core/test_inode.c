@@ -251,7 +251,7 @@ START_TEST(a_pending_file_keeps_its_name_until_it_is_stored)
 	ck_assert_ptr_null(file(keys, "f", 5));
 	expect_address(f, INODE_BY_NUMBER, 0, "f");
 	inode_each_pending(table, keys, count, &pending);
-	OK(inode_begin_io(&(struct caller){0}, f));
+	ck_assert_int_eq(inode_begin_io(&(struct caller){0}, f), 0);
 	inode_set_ino(table, f, 9);
 	inode_end_io(f);
 	inode_each_pending(table, keys, count, &pending);
