@@ -34,14 +34,14 @@ static bool is_recent(tally_msec ms)
 }
 
 struct space_query {
-	struct transfer transfer;
+	struct transfer transfer; /* first, so that it leads to the query */
 	struct fs *fs;
 	struct remote_blob_space space;
 };
 
 static int query_space(struct transfer *t, struct caller *c)
 {
-	struct space_query *q = list_of(t, struct space_query, transfer);
+	struct space_query *q = (struct space_query *)t;
 	int err = remote_blob_space(t->remote, c, &q->space);
 
 	if (!err)
