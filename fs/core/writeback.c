@@ -431,12 +431,19 @@ static int sync_truncations(struct fs *fs, struct caller *c,
 	return first;
 }
 
-static bool truncates_under_lock(const struct handle *h, const void *locked)
+struct held_lock {
+	const struct handle_actor *locker;
+	uint32_t holder;
+};
+
+static bool truncates_under_lock(const struct handle *h, const void *arg)
 {
-	const struct handle_actor *locker =
-	    &((const struct handle *)locked)->locker;
+	const struct held_lock *lock = arg;
+	const struct handle_actor *locker = lock->locker;
 
 	if (h->truncation != TRUNC_PENDING || !h->session || !locker->grants)
+		return false;
+	if (lock->holder != 0 && lock->holder != h->uid)
 		return false;
 	return h->truncator.grants >= locker->grants &&
 	       h->truncator.session == locker->session;
@@ -445,11 +452,12 @@ static bool truncates_under_lock(const struct handle *h, const void *locked)
 int writeback_sync_locked(
     struct fs *fs, struct caller *c, const struct handle *h, uint32_t holder)
 {
+	const struct held_lock lock = {.locker = &h->locker, .holder = holder};
 	const int own = sync_for_unlock(fs, c, h->inode);
 	const int written =
 	    sync_selected(fs, c, is_under_lock_of, &holder, sync_other_file);
-	const int emptied =
-	    sync_truncations(fs, c, truncates_under_lock, h, sync_for_unlock);
+	const int emptied = sync_truncations(
+	    fs, c, truncates_under_lock, &lock, sync_for_unlock);
 
 	if (own)
 		return own;
