@@ -115,8 +115,8 @@ void blob_drop_changes(struct fs *fs, struct inode *n);
 /* See inode_ops.commit. */
 int blob_commit(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
-/* Commit for a system call that tells h's user whether the data is stored.
- * is_sync excludes a postponement. */
+/* Commit h's changes, and return the result that the system call reports. If
+ * is_sync is set, a failed commit is not repeated later. */
 int blob_settle(struct fs *fs, struct caller *c, struct handle *h,
     bool is_sync) TALLY_MUST_CHECK;
 
