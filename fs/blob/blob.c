@@ -769,6 +769,7 @@ static int open_version(
 		inode_lock(n);
 		truncation_begin(h, b->base);
 		inode_unlock(n);
+		truncation_record_path(fs, n);
 	}
 	return err;
 }

@@ -281,16 +281,18 @@ static int rebase_truncation(struct fs *fs, struct caller *c, struct inode *n,
 	struct pending *rest;
 	struct shared_buf *new;
 	struct blob_list list;
+	bool is_done;
 	int err = blob_fetch_list(fs, c, n, VERIFY_QUORUM, &new);
 
 	if (err)
 		return err;
 	list = chunk_list_of(new);
 	rest = pending_new(fs->remote, &list);
-	*out_is_needed = found.size &&
-			 !truncation_is_overtaken(t, &new->attr) &&
-			 !(is_first && cut_was_done(fs, c, n, &new->attr));
-	if (*out_is_needed)
+	is_done = !found.size || truncation_is_overtaken(t, &new->attr);
+	if (!is_done && is_first)
+		err = cut_check_done(fs, c, n, &new->attr, &is_done);
+	*out_is_needed = !is_done;
+	if (!err && *out_is_needed)
 		err = compare_start(fs, c, &found, &list, rest, out_is_needed);
 	if (!err && *out_is_needed) {
 		struct pending *all = rest;

@@ -89,6 +89,7 @@ static void file_put(struct file *f, const struct inode_ops *ops)
 		return;
 	tally_assert(list_empty(&f->handles));
 	shared_buf_unref(f->truncation.content);
+	free(f->truncation.path);
 	if (f->data)
 		ops->free_file(f->data);
 	free(f);

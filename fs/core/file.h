@@ -59,8 +59,12 @@ struct file_truncation {
 	uint64_t generation;
 	uint64_t size;
 	int64_t mtime_ns;
-	struct shared_buf
-	    *content; /* a value or chunk list; NULL = not at hand */
+	/* A value or chunk list; NULL = not at hand. */
+	struct shared_buf *content;
+	/* Where the history has it, although revision may be too old for that.
+	 * These need only the I/O lock. */
+	char *path; /* NULL = nowhere */
+	uint64_t point;
 	bool is_owed; /* a value's could not be stored, and awaits the timer */
 };
 

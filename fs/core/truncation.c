@@ -3,6 +3,10 @@
 
 #include "fs/core/truncation.h"
 
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
 #include "fs/core/attr_cache.h"
 
 static void move(struct handle *h, enum handle_truncation to)
@@ -27,6 +31,7 @@ static void set_found(struct inode *n, struct file_truncation found)
 {
 	tally_assert(n->file->io_busy);
 	shared_buf_unref(n->file->truncation.content);
+	free(n->file->truncation.path);
 	n->file->truncation = found;
 }
 
@@ -48,8 +53,20 @@ void truncation_begin(struct handle *h, struct shared_buf *content)
 	    describe(n, content ? &content->attr : &n->attr.last);
 
 	found.content = shared_buf_ref(content);
+	found.point = MAX(found.revision, n->attr.seen.revision);
 	move(h, TRUNC_PENDING);
 	set_found(n, found);
+}
+
+void truncation_record_path(struct fs *fs, struct inode *n)
+{
+	struct file_truncation *found = &n->file->truncation;
+	struct remote_at at;
+
+	tally_assert(!found->path);
+	if (n->space != SPACE_CACHE && found->size &&
+	    !inode_address(fs->inodes, n, nullptr, INODE_BY_PATH, &at))
+		found->path = tally_strdup(at.path);
 }
 
 void truncation_adopt(struct inode *n)

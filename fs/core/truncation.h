@@ -39,6 +39,9 @@
 /* Record h's O_TRUNC, and the version that it has found. content is that
  * version's value or chunk list, or NULL for the last known attributes. */
 void truncation_begin(struct handle *h, struct shared_buf *content);
+/* After that, record where the history has that version, since the file may be
+ * renamed. Needs only the I/O lock, and takes that of the inode table. */
+void truncation_record_path(struct fs *fs, struct inode *n);
 /* Record that the pending file n has joined one that another client has created
  * since the O_TRUNC. */
 void truncation_adopt(struct inode *n);

@@ -18,15 +18,16 @@
  * have appended to it since the truncation. */
 bool cut_precedes_write(
     struct fs *fs, const struct caller *c, struct handle *h);
-/* Return true if the history shows that n was shortened between the version
- * that its truncation found and now. The same bytes may have been written
- * again. */
-bool cut_was_done(struct fs *fs, const struct caller *c, struct inode *n,
-    const struct tally_attr *now);
+/* Set *out to whether the history shows that n was shortened between the
+ * version that its truncation found and now. The same bytes may have been
+ * written again. Fails if the history cannot be read at the moment. */
+[[nodiscard]] int cut_check_done(struct fs *fs, struct caller *c,
+    const struct inode *n, const struct tally_attr *now, bool *out);
 
 /* Remove what the truncation found from the value at "at". *out receives the
  * new attributes, and rest the new content. Returns TALLY_EPRECOND if there is
- * nothing to remove, and TALLY_EBUSY if the value keeps changing. */
+ * nothing to remove, TALLY_EBUSY if the value keeps changing, and TALLY_EIO if
+ * it has changed and the found content is unknown. */
 [[nodiscard]] int cut_value(struct fs *fs, struct caller *c, struct inode *n,
     struct remote_at *at, struct tally_attr *out, struct tally_buf *rest);
 

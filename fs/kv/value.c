@@ -1044,29 +1044,56 @@ static void join_view(struct handle *h)
 	}
 }
 
-static int finish_open(
-    struct fs *fs, struct caller *c, struct handle *h, bool truncates)
+static int finish_open(struct fs *fs, struct caller *c, struct handle *h)
 {
-	struct inode *n = h->inode;
 	const int err = entry_finish_open(fs, c, h);
-	struct shared_buf *found;
 
 	if (err)
 		return err;
-	found = truncates ? entry_newest_known(fs, n, 0) : NULL;
-	inode_lock(n);
-	if (truncates) {
-		truncation_begin(h,
-		    found && attr_is_same_version(&found->attr, &n->attr.last)
-			? found
-			: NULL);
+	inode_lock(h->inode);
+	join_view(h);
+	inode_unlock(h->inode);
+	return 0;
+}
+
+/* Return the value that an O_TRUNC finds, or NULL to leave it to the history,
+ * which cache/ does not have. */
+static struct shared_buf *find_truncated(
+    struct fs *fs, const struct caller *c, struct inode *n)
+{
+	struct caller reader = *c;
+	struct shared_buf *found = NULL;
+	struct tally_attr last;
+
+	if (n->space == SPACE_CACHE && !n->is_pending &&
+	    !value_get(fs, &reader, n, &found))
+		return found;
+	found = entry_newest_known(fs, n, 0);
+	attr_cache_last(n, &last);
+	if (!found || attr_is_same_version(&found->attr, &last))
+		return found;
+	shared_buf_unref(found);
+	return NULL;
+}
+
+/* Like finish_open(), for an O_TRUNC. The I/O lock is held. */
+static int begin_truncation(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	struct shared_buf *found = find_truncated(fs, c, n);
+	const int err = entry_finish_open(fs, c, h);
+
+	if (!err) {
+		inode_lock(n);
+		truncation_begin(h, found);
 		n->kernel.outdated_views |=
 		    handle_writer_views(n) & ~inode_view_bit(h->view);
+		join_view(h);
+		inode_unlock(n);
+		truncation_record_path(fs, n);
 	}
-	join_view(h);
-	inode_unlock(n);
 	shared_buf_unref(found);
-	return 0;
+	return err;
 }
 
 /* An overwrite in place may have come after the kernel's lookup, or after the
@@ -1105,10 +1132,6 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 	h->grants = fs->grants;
 	if (defers_truncation(h)) {
 		truncates = true;
-		/* Without a history, only this can show what it has found. */
-		if (n->space == SPACE_CACHE && !n->is_pending &&
-		    value_get(fs, c, n, &first))
-			c->msg.text[0] = '\0';
 	} else if ((h->flags & O_CREAT) && !n->is_pending) {
 		attr_cache_last(n, &attr);
 		first = attr.size
@@ -1122,7 +1145,7 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 	if (err)
 		return err;
 	if (!truncates) {
-		err = finish_open(fs, c, h, false);
+		err = finish_open(fs, c, h);
 		return err || handle_is_writable(h) ? err
 						    : join_generation(fs, c, h);
 	}
@@ -1132,7 +1155,7 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 		return err;
 	err = commit_owed(fs, c, n);
 	if (!err)
-		err = finish_open(fs, c, h, true);
+		err = begin_truncation(fs, c, h);
 	inode_end_io(n);
 	return err;
 }

@@ -73,7 +73,8 @@ static void call_init(
 		if (at->rebuild)
 			remote_target_text(&k->target, "rebuild", "true");
 		k->past = at->past;
-		k->request.deadline_ms = REMOTE_LONG_MS;
+		if (!at->is_recent)
+			k->request.deadline_ms = REMOTE_LONG_MS;
 	}
 }
 

@@ -36,6 +36,7 @@ struct remote_at {
 	/* For reads. */
 	const char *point;        /* a past state; NULL = the present */
 	bool rebuild;             /* read that backup rather than the history */
+	bool is_recent;           /* so the usual deadline applies */
 	struct remote_past *past; /* receives the details; may be NULL */
 	/* NULL, or a buffer without memory. remote_read gives it the first
 	 * bytes of a blob of one chunk, if the node sends them. */

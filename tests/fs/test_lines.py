@@ -9,7 +9,7 @@ import pytest
 
 from tallytest import RAW, run, wait_for
 from tallytest.files import APPEND, CREATE, fails, get, open_busy, opened, outcome, put
-from tallytest.mount import CHUNK
+from tallytest.mount import CHUNK, Mount, start_proxy
 
 
 def version(mount, name):
@@ -119,13 +119,56 @@ def test_postponed_lines_do_not_overwrite_later_content(mount, flags):
      lambda old: b"x" + old),
 ], ids=["append", "chmod", "overwrite", "rotate"])
 @pytest.mark.parametrize("is_large", [False, True])
-def test_a_late_truncation_removes_what_it_found(here, there, space, change, expected, is_large):
+@pytest.mark.parametrize("suffix", ["", ".1"], ids=["in place", "renamed"])
+def test_a_late_truncation_removes_what_it_found(here, there, space, change, expected, is_large,
+                                                 suffix):
     name = os.urandom(8).hex()
     old = os.urandom((CHUNK + 99 if space == "blobs" else 70_000) if is_large else 9)
     put(f"{there}/{space}/{name}", old)
     with opened(f"{here}/{space}/{name}", CREATE):
         change(f"{there}/{space}/{name}", old)
+        os.rename(f"{there}/{space}/{name}", f"{there}/{space}/{name}{suffix}")
+    name += suffix
     assert get(f"{here}/{space}/{name}") == here.stored(space, name) == expected(old)
+
+
+def test_a_late_truncation_without_a_history_does_not_guess(here, there):
+    old = os.urandom(70_000)  # too large for a lookup to fetch
+    put(far := f"{there}/keys/excluded", old)
+    here.node.tally("history", "exclude", "excluded", "--yes")
+    with opened(f"{here}/keys/excluded", CREATE) as fd:
+        os.truncate(far, 0)
+        put(far, b"x" + old, APPEND)
+        fails(errno.EIO, os.fsync, fd)
+    assert b"which bytes are old" in get(f"{here}/ctl/last_error")
+    assert here.stored("keys", "excluded") == b"x" + old
+
+
+def test_a_late_truncation_removes_a_value_that_is_older_than_the_history(node, mount):
+    node.api.post("set", {"key": "errors", "value": "x" * 70_000})
+    written = node.api.post("set", {"key": "later", "value": "x"})["revision"]
+    node.tally("history", "limits", "--age", "off", "--yes")
+    wait_for(lambda: node.api.request("GET", f"get?key=errors&point={written - 1}").status == 416,
+             "the history to end")
+    node.tally("history", "limits", "--age", "7d")
+    with opened(f"{mount}/keys/errors", CREATE):
+        node.api.expect(200, "POST", "fs/write?path=errors&mode=append", b"+", Content_Type=RAW)
+    assert get(f"{mount}/keys/errors") == mount.stored("keys", "errors") == b"+"
+
+
+def test_a_late_truncation_waits_for_the_history(sandbox, node, mount, space):
+    hold, old = sandbox.dir / "hold", os.urandom(70_000)
+    proxy = start_proxy(sandbox, node, PROXY_DROP=hold, PROXY_HOLD_TEXT="point=")
+    proxied = Mount(sandbox, node, "proxied", url=proxy).start()
+    put(far := f"{mount}/{space}/errors", old)
+    hold.touch()
+    with opened(f"{proxied}/{space}/errors", CREATE):
+        os.truncate(far, 0)
+        put(far, old + b"again", APPEND)
+    proxied.wait_for_log("could not store")
+    hold.unlink()
+    run("sync", proxied)
+    assert mount.stored(space, "errors") == get(f"{proxied}/{space}/errors") == old + b"again"
 
 
 def test_two_silent_jobs_keep_a_line_that_recurs(here, there, space):

@@ -3,6 +3,7 @@
 the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target, and
 PROXY_FEED_DELAY_MS the change feeds of mounts, whose URLs are printed. Requests
 that contain PROXY_HOLD_TEXT wait while the file PROXY_HOLD exists, and add a line to it.
+While the file PROXY_DROP exists, they end their connection instead.
 PROXY_REPLACE="OLD NEW" replaces that text in requests."""
 import asyncio
 import contextlib
@@ -13,6 +14,7 @@ import sys
 DELAY_S = int(os.environ.get("PROXY_DELAY_MS", 0)) / 1000
 FEED_DELAY_S = int(os.environ.get("PROXY_FEED_DELAY_MS", 0)) / 1000
 HOLD = os.environ.get("PROXY_HOLD")
+DROP = os.environ.get("PROXY_DROP")
 HOLD_TEXT = os.environb.get(b"PROXY_HOLD_TEXT")
 REPLACE = os.environb.get(b"PROXY_REPLACE", b"").split()
 
@@ -58,6 +60,8 @@ async def relay(target, reader, writer):
         nonlocal is_feed
         if HOLD and HOLD_TEXT in data:
             await hold()
+        if DROP and HOLD_TEXT in data and os.path.exists(DROP):
+            raise ConnectionResetError
         # A watch may use a connection that has served other requests.
         if FEED_DELAY_S and data.startswith(b"GET /db/api/v1/watch?") and b"&feed=" in data:
             is_feed = True
