@@ -16,7 +16,7 @@ from lock_clients import Libtally, Login, Python
 
 from tallytest import RAW, Cluster, Node, run, wait_for
 from tallytest.conditions import start_s3
-from tallytest.files import CREATE, assert_same, get, opened, put
+from tallytest.files import CREATE, assert_same, get, open_busy, opened, outcome, put
 from tallytest.mount import CHUNK, Mount
 from tallytest.namespace import unshare_mounts
 
@@ -64,7 +64,8 @@ def filled(*nodes, left=RESERVE - MIB):
     """By default, leave space for keys. The nodes may not have noticed when this yields."""
     def fill(disk):  # this fails if the node takes more than `left` meanwhile
         size = shutil.disk_usage(disk).free - left
-        return run("fallocate", "-l", size, disk / "filler", status=None).status == 0
+        with opened(disk / "filler", os.O_WRONLY | os.O_CREAT) as fd:
+            return outcome(os.posix_fallocate, fd, 0, size) is None
 
     for node in nodes:
         wait_for(lambda: fill(node.disk), "a full disk")
@@ -144,6 +145,23 @@ def test_a_full_data_disk_stops_no_client(sandbox, cluster, role):
         for write in writers:
             write("/blobs/new", text := random_text(10))
             assert stored(full, "/blobs/new") == text
+
+
+def test_lines_outlast_full_disks(sandbox, cluster):
+    """A shell checks each write(2), and nothing else."""
+    mount = mount_all(sandbox, cluster, cluster.leader())
+
+    def is_refused_at_close():
+        """The line is stored in time if the machine is too slow to pause the mount."""
+        fd = open_busy(f"{mount}/blobs/lines", CREATE, b"first\n")
+        os.write(fd, b"second\n")
+        with contextlib.ExitStack() as stack:
+            with mount.paused():
+                stack.enter_context(filled(*cluster))
+            return outcome(os.close, fd) == "ENOSPC"
+
+    wait_for(is_refused_at_close, "a buffered line")
+    wait_for(lambda: stored(cluster.leader(), "/blobs/lines") == "first\nsecond\n", "the line")
 
 
 def test_an_upload_continues_on_another_node(sandbox, cluster):
