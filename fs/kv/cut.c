@@ -166,8 +166,8 @@ static int try_cut(struct fs *fs, struct caller *c, struct inode *n,
 	struct tally_buf now;
 	int err = remote_read(fs->remote, c, at, 0, out, &now);
 
-	if (!err && (!may_continue(fs, c, n, out) || now.len < old.len ||
-			memcmp(old.p, now.p, old.len) != 0)) {
+	if (!err && (!may_continue(fs, c, n, out) ||
+			!tally_bytes_starts(tally_buf_bytes(&now), old))) {
 		*out_is_needless = true;
 		err = TALLY_EPRECOND;
 	}
