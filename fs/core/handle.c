@@ -343,6 +343,7 @@ void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
 	if (old != buf && h->position >= READ_ALL)
 		handle_set_position(h, READ_MIDDLE);
 	h->keeps_old = h->keeps_old && old == buf;
+	h->began_inside = h->began_inside && old == buf;
 	h->snapshot = shared_buf_ref(buf);
 	h->record->resume_point =
 	    buf && h->position < READ_EOF && !handle_is_writable(h)
@@ -359,6 +360,10 @@ int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
 	out->shared = shared_buf_ref(h->snapshot);
 	if (out->shared)
 		out->bytes = shared_buf_slice(out->shared, offset, len);
+	if (h->position == READ_NOTHING)
+		h->began_inside = offset && out->bytes.len;
+	else if (!out->bytes.len || offset + len >= out->shared->len)
+		h->began_inside = false;
 	/* The pages that the kernel requests do not show the position. */
 	if (c->fills_pages)
 		handle_set_position(

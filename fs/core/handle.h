@@ -86,7 +86,10 @@ struct handle {
 	enum handle_position position;
 	tally_msec position_ms; /* when that last changed, or of the open */
 	unsigned polls;         /* owned by overwrite.c */
-	bool may_be_mapped;     /* or executed */
+	/* Its first read was not at the start of the snapshot, and no later one
+	 * has reached the end. tail(1) and Zip readers work backwards. */
+	bool began_inside;
+	bool may_be_mapped; /* or executed */
 	bool keeps_old; /* it was overwritten through another view (value.h) */
 	bool is_outdated; /* the next read must use the current version */
 };

@@ -165,6 +165,8 @@ static bool can_move_on(const struct handle *h, uint64_t offset)
 		return true;
 	if (holds_view(h) || !follows_replacement(h))
 		return false;
+	if (h->position == READ_MIDDLE && h->began_inside && !h->may_be_mapped)
+		return false; /* it reaches the start for the first time */
 	return offset == 0 || h->position == READ_NOTHING ||
 	       h->position >= READ_EOF;
 }

@@ -178,6 +178,20 @@ def test_a_reader_in_the_middle_survives_overwrites_and_locks(here, there, space
         assert_same(os.pread(fd, 2 * LARGE, 0), new)
 
 
+@pytest.mark.parametrize("steps", [1, 2])
+def test_a_reader_that_works_backwards_does_not_start_again(here, there, steps):
+    """tail(1) and tac(1) do that. The overwrite comes after this many of their reads."""
+    old, block = os.urandom(LARGE), 8192
+    file = File(here, there, "keys", old)
+    with opened(file.path, os.O_RDONLY) as fd:
+        for step, offset in enumerate([LARGE - block, block, 0, 0]):
+            if step == steps:
+                file.overwrite(b"new")
+            assert_same(os.pread(fd, block, offset), old[offset:offset + block])
+        assert_same(os.pread(fd, LARGE, block), old[block:])
+        assert os.pread(fd, block, 0) == b"new"
+
+
 @pytest.mark.parametrize("is_cached", [False, True])
 @pytest.mark.parametrize("first_line, mode", [(b"#!/bin/sh\n", 0o644), (b"", 0o755)])
 def test_a_small_script_survives(here, there, space, first_line, mode, is_cached):
