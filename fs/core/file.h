@@ -61,8 +61,8 @@ struct file_truncation {
 	int64_t mtime_ns;
 	/* A value or chunk list; NULL = not at hand. */
 	struct shared_buf *content;
-	/* Where the history has it, although revision may be too old for that.
-	 * These need only the I/O lock. */
+	/* Its path and the store's revision at the open. The history may no
+	 * longer cover its own revision. These need only the I/O lock. */
 	char *path; /* NULL = nowhere */
 	uint64_t point;
 	bool is_owed; /* a value's could not be stored, and awaits the timer */

@@ -12,8 +12,9 @@
  * the same generation (core/inode.h). It moves to another generation if it is
  * writable or locked. Any other reader finishes the old value first: it moves
  * when it starts again at offset 0, or reads again after the end was reported.
- * core/overwrite.h has the exceptions. A removed file lives on in the snapshots
- * of its handles.
+ * One that began at another offset does not start again in the middle.
+ * core/overwrite.h has the other exceptions. A removed file lives on in the
+ * snapshots of its handles.
  *
  * An open with O_TRUNC makes the kernel set the size of its node ID to 0,
  * before anything is stored. Lookups therefore return another view

@@ -9,7 +9,7 @@ import pytest
 
 from tallytest import RAW, run, wait_for
 from tallytest.files import APPEND, CREATE, fails, get, open_busy, opened, outcome, put
-from tallytest.mount import CHUNK, Mount, start_proxy
+from tallytest.mount import CHUNK, Mount, start_proxy, start_remote
 
 
 def version(mount, name):
@@ -130,6 +130,22 @@ def test_a_late_truncation_removes_what_it_found(here, there, space, change, exp
         os.rename(f"{there}/{space}/{name}", f"{there}/{space}/{name}{suffix}")
     name += suffix
     assert get(f"{here}/{space}/{name}") == here.stored(space, name) == expected(old)
+
+
+@pytest.mark.parametrize("owner", [None, "65534"])
+@pytest.mark.parametrize("move", [os.rename, os.link])
+def test_a_confined_key_finds_the_old_value_in_the_history(sandbox, remote_cluster, owner, move):
+    name, node = os.urandom(8).hex(), remote_cluster.leader()
+    far = Mount(sandbox, node, "far").start()
+    os.mkdir(top := f"{far}/keys/{name}")
+    put(f"{top}/errors", os.urandom(70_000))
+    os.chmod(f"{top}/errors", 0o666)
+    near = start_remote(sandbox, remote_cluster, name, prefix=f"{name}/", owner=owner)
+    with opened(f"{near}/keys/{name}/errors", CREATE) as fd:
+        move(f"{top}/errors", f"{top}/other")
+        put(f"{top}/other", b"+", APPEND)
+        os.fsync(fd)
+    assert far.stored("keys", f"{name}/other") == b"+"
 
 
 def test_a_late_truncation_without_a_history_does_not_guess(here, there):
