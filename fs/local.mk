@@ -43,6 +43,8 @@ libfs_a_SOURCES = \
 	fs/core/inode.h \
 	fs/core/inode_hash.c \
 	fs/core/inode_hash.h \
+	fs/core/inode_name.c \
+	fs/core/inode_priv.h \
 	fs/core/overwrite.c \
 	fs/core/overwrite.h \
 	fs/core/file.c \
