@@ -70,6 +70,8 @@ uint64_t tally_seen_revision(const struct tally *t);
 /* Return the current source as it was given. The string is valid until
  * tally_close. */
 const char *tally_source(const struct tally *t);
+/* Return the time limit of a request that has none of its own. */
+unsigned tally_deadline_ms(const struct tally *t);
 /* Return true if the current source has shown a sign of life after since_ms,
  * which is a result of tally_clock_mono_ms. */
 bool tally_is_alive_since(struct tally *t, int64_t since_ms);

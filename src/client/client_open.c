@@ -368,3 +368,8 @@ void tally_pool_flush(struct tally *t, const struct tally_source *s)
 	while ((c = open_pool_find(t, s)))
 		tally_conn_close(c);
 }
+
+unsigned tally_deadline_ms(const struct tally *t)
+{
+	return t->deadline_ms;
+}

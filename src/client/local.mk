@@ -17,8 +17,11 @@ libclient_a_SOURCES = \
 	%D%/client_tls.c \
 	%D%/client_priv.h \
 	%D%/client_values.c \
+	%D%/mount_sync.c \
+	%D%/mount_sync.h \
 	%D%/mount_table.c \
 	%D%/mount_table.h \
+	%D%/mount_thread.c \
 	%D%/settings.c \
 	%D%/settings.h \
 	$(END)

@@ -16,6 +16,7 @@
 
 enum {
 	LEASE_TTL_MAX_S = 300,
+	LEASE_FRESH_MS = 50, /* a lease this old still counts as whole */
 	LEASE_NUMBER_LEN = 24,
 	LEASE_FENCE_LEN = 3 * LEASE_NUMBER_LEN,
 };
@@ -26,8 +27,11 @@ struct tally_lease {
 	_Atomic pid_t owner; /* the process that acquired or last renewed it */
 	unsigned ttl_ms;
 	uint64_t session, ino;
-	uint64_t rollbacks; /* of client, when the session was opened */
-	uint64_t number;    /* 0 until the lock is granted */
+	uint64_t rollbacks;    /* of client, when the session was opened */
+	uint64_t number;       /* 0 until the lock is granted */
+	tally_msec renewed_ms; /* when the last successful renewal began */
+	int renewal_err;       /* of one that has ended a wait for a mount */
+	struct mount_sync mounts;
 };
 
 static void put_number(struct tally_call *call, const char *name, uint64_t n)
@@ -164,6 +168,40 @@ static int lease_open_fenced(struct tally_lease *l)
 	return libtally_open(&opts, &l->fenced);
 }
 
+/* Renew the lease if it is at least age_ms old. A failure is final. */
+static int lease_refresh(struct tally_lease *l, tally_msec age_ms)
+{
+	if (!l->renewal_err && tally_clock_mono_ms() - l->renewed_ms >= age_ms)
+		l->renewal_err = tally_lease_renew(l);
+	return l->renewal_err;
+}
+
+static bool on_mount_wait(void *arg)
+{
+	struct tally_lease *l = arg;
+
+	return lease_refresh(l, l->ttl_ms / 3) != 0;
+}
+
+/* Let the holder see through the mounts what earlier holders wrote. */
+static int lease_sync_mounts(struct tally_lease *l)
+{
+	char cluster[TALLY_CLUSTER_ID_MAX];
+	struct tally_errmsg msg;
+	int err;
+
+	tally_cluster_id(l->client->t, cluster);
+	l->renewal_err = 0;
+	err = mount_sync_all(&l->mounts, cluster, &msg);
+	if (err && !l->renewal_err)
+		return tally_fail(libtally_msg(), err, "%s", msg.text);
+	/* The caller times its renewals from our return. */
+	err = lease_refresh(l, LEASE_FRESH_MS);
+	if (err == TALLY_ESESSION)
+		l->number = 0; /* the caller is still a waiter */
+	return err;
+}
+
 /* Acquire the lock in a new session. */
 static int lease_get(struct tally_lease *l, const char *key, bool wait)
 {
@@ -178,7 +216,7 @@ static int lease_get(struct tally_lease *l, const char *key, bool wait)
 		if (!err)
 			err = tally_lease_renew(l);
 	}
-	return err;
+	return err ? err : lease_sync_mounts(l);
 }
 
 static bool lease_ended_waiting(const struct tally_lease *l, int err)
@@ -202,6 +240,14 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 	l->client = client;
 	l->owner = getpid();
 	l->ttl_ms = ttl_s * MS_PER_S;
+	l->mounts =
+	    (struct mount_sync){.timeout_ms = tally_deadline_ms(client->t),
+		.ca_file = client->opts.ca_file,
+		.refusal = "the lock was released",
+		.run = mount_sync_run_in_thread,
+		.interrupted = on_mount_wait,
+		.arg = l,
+		.synced = tally_buf(SIZE_MAX)};
 	/* A waiter whose session ends has lost nothing, and queues again. */
 	do
 		err = lease_get(l, key, wait);
@@ -220,6 +266,7 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 
 int tally_lease_renew(struct tally_lease *lease)
 {
+	const tally_msec began_ms = tally_clock_mono_ms();
 	char fence[LEASE_FENCE_LEN];
 	struct tally_call *call;
 	int err = lease_check_history(lease);
@@ -233,6 +280,8 @@ int tally_lease_renew(struct tally_lease *lease)
 		libtally_call_fence(call, lease_fence(lease, fence));
 	err = lease_run(lease, call);
 	tally_call_free(call);
+	if (!err)
+		lease->renewed_ms = began_ms;
 	return lease_check_history(lease) ? TALLY_ESESSION : err;
 }
 
@@ -246,10 +295,23 @@ struct tally_client *tally_lease_client(struct tally_lease *lease)
 	return lease->fenced;
 }
 
-/* Confirm that the lock has been held throughout, and unlock. */
+/* Confirm that the mounts have stored the holder's changes, and that the lock
+ * has been held until then. */
+static int lease_confirm(struct tally_lease *l)
+{
+	struct tally_errmsg msg;
+	const int unstored = mount_sync_closes(&l->mounts, &msg);
+	const int err = tally_lease_renew(l);
+
+	if (err || !unstored)
+		return err;
+	return tally_fail(libtally_msg(), unstored, "%s", msg.text);
+}
+
+/* Unlock, even if the confirmation fails. */
 static int lease_end(struct tally_lease *l)
 {
-	const int unconfirmed = l->fenced ? tally_lease_renew(l) : 0;
+	const int unconfirmed = l->fenced ? lease_confirm(l) : 0;
 	const struct tally_errmsg reason = *libtally_msg();
 	const int err = lease_close(l);
 
@@ -269,6 +331,7 @@ int tally_lease_release(struct tally_lease *lease)
 	if (lease->session && lease->owner == getpid())
 		err = lease_end(lease);
 	tally_client_close(lease->fenced);
+	tally_buf_fini(&lease->mounts.synced);
 	free(lease);
 	return err;
 }

@@ -7,6 +7,7 @@
 #define TALLY_LIBTALLY_PRIV_H
 
 #include "client/client.h"
+#include "client/mount_sync.h"
 
 /* This must come last: its macros shadow the enumerators of base/err.h. */
 #include "libtally/tally.h"

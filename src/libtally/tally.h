@@ -151,8 +151,9 @@ struct tally_lease;
 
 /* Lock a key for ttl_s seconds (1 to 300). If it is locked, wait in line with
  * the flag TALLY_LEASE_WAIT, and otherwise fail with TALLY_ELOCKED. The caller
- * frees *out with tally_lease_release. To read through a mount under the lock,
- * first call fsync(2) on one of its directories. */
+ * frees *out with tally_lease_release. On success, this host's mounts of the
+ * cluster show every earlier write. If one cannot catch up within timeout_ms,
+ * the lock is released, and the result is TALLY_EAGAIN. */
 int tally_lease_acquire(struct tally_client *client, const char *key,
     unsigned ttl_s, unsigned flags, struct tally_lease **out);
 /* Extend the lease. Call this every ttl_s / 3 seconds, and stop working if it
@@ -166,7 +167,9 @@ uint64_t tally_lease_number(const struct tally_lease *lease);
 struct tally_client *tally_lease_client(struct tally_lease *lease);
 /* Unlock the key, and free the lease even if that fails. Success means that the
  * lock was held throughout, and TALLY_ESESSION that it was lost. A forked child
- * unlocks only if it has renewed the lease itself. */
+ * unlocks only if it has renewed the lease itself. This first waits until the
+ * mounts have stored the files that were closed, and returns TALLY_EUNKNOWN if
+ * one has died or does not respond within timeout_ms. */
 int tally_lease_release(struct tally_lease *lease);
 
 /* --- calls: any operation of API-REFERENCE.md */

@@ -1,5 +1,6 @@
 python_moduledir = $(pythondir)/tallyfs
-dist_python_module_DATA = %D%/tallyfs/__init__.py %D%/tallyfs/py.typed
+dist_python_module_DATA = %D%/tallyfs/__init__.py %D%/tallyfs/_mounts.py \
+	%D%/tallyfs/py.typed
 EXTRA_DIST += %D%/pyproject.toml
 
 # Python would import even an empty directory.

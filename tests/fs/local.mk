@@ -61,6 +61,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_file_locks.py \
 	tests/fs/test_key_users.py \
 	tests/fs/test_job_fence.py \
+	tests/fs/test_library_locks.py \
 	tests/fs/test_lock_contract.py \
 	tests/fs/test_fsx.py \
 	tests/fs/test_interfaces.py \

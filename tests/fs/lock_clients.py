@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The ways in which the jobs of test_lock_workload.py take locks and reach files.
+"""The ways in which the jobs of the lock tests take locks and reach files.
 
 A name is like "/keys/app/file". Reading returns text, or None if the file is missing."""
 import contextlib
@@ -146,8 +146,8 @@ class Python:
             yield cls(db)
 
     @contextlib.contextmanager
-    def lock(self, name, lease_s=PATIENCE_S):
-        with self.db.lock(name, ttl=lease_s) as held:
+    def lock(self, name, lease_s=PATIENCE_S, **options):
+        with self.db.lock(name, ttl=lease_s, **options) as held:
             yield Python(held)
 
     def read(self, name):
@@ -200,10 +200,10 @@ class Libtally:
             libtally().tally_client_close(client)
 
     @contextlib.contextmanager
-    def lock(self, name, lease_s=PATIENCE_S):
+    def lock(self, name, lease_s=PATIENCE_S, flags=LEASE_WAIT):
         lib, lease = libtally(), Pointer()
         check(lib.tally_lease_acquire(self.client, split(name)[1].encode(), lease_s,
-                                      LEASE_WAIT, ctypes.byref(lease)))
+                                      flags, ctypes.byref(lease)))
         try:
             yield Libtally(lib.tally_lease_client(lease))
         finally:

@@ -223,8 +223,7 @@ class Job:
 
     def work(self, files):
         """Pass only the barriers that SEMANTICS.md leaves to the holder."""
-        is_covered = self.kind == "tally lock" or (
-            self.kind == "flock" and self.flock_view is self.view)
+        is_covered = self.kind != "flock" or self.flock_view is self.view
         meets_flock = "flock" in self.lock.kinds
         displaces_last = self.displacement and meets_flock
         if self.route == "mount" and not is_covered:

@@ -24,7 +24,8 @@ named_files() {
 }
 
 run_make install
-ls root/doc/README root/doc/ChangeLog root/doc/COPYING root/python/tallyfs/py.typed
+ls root/doc/README root/doc/ChangeLog root/doc/COPYING root/python/tallyfs/py.typed \
+	root/python/tallyfs/_mounts.py
 named_files | sort -u >named
 expect_match alerts.yml named
 while read -r file; do

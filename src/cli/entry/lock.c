@@ -675,10 +675,7 @@ int cli_lock(struct cli *c)
 	if (c->given[CLI_WAIT] && c->number[CLI_WAIT] < UINT32_MAX)
 		r.give_up = tally_clock_mono_ms() +
 			    (tally_msec)c->number[CLI_WAIT] * MS_PER_S;
-	r.mounts = (struct mounts){.timeout_ms = lock_timeout_ms(&r),
-	    .interrupted = on_mount_wait,
-	    .arg = &r,
-	    .paths = tally_buf(SIZE_MAX)};
+	mounts_init(&r.mounts, lock_timeout_ms(&r), on_mount_wait, &r);
 	lock_catch(&r);
 	err = lock_get(&r);
 	if (!err)
@@ -690,6 +687,6 @@ int cli_lock(struct cli *c)
 		    err == TALLY_ELOCKED ? "the lock is held by another client"
 					 : c->response.error.text);
 	lock_release(&r);
-	tally_buf_fini(&r.mounts.paths);
+	mounts_fini(&r.mounts);
 	return status;
 }

@@ -6,24 +6,21 @@
 #ifndef TALLY_CLI_ENTRY_MOUNTS_H
 #define TALLY_CLI_ENTRY_MOUNTS_H
 
-#include "base/buf.h"
-#include "base/clock.h"
-#include "base/err.h"
+#include "client/mount_sync.h"
 #include "wire/path.h"
 
 struct mounts {
-	tally_msec timeout_ms; /* for each mount of the cluster */
-	/* Called about every 50 ms of a wait. Returning true ends it, with
-	 * TALLY_EINTR. */
-	bool (*interrupted)(void *arg);
-	void *arg;
-	/* The mount points that mounts_sync has synchronized, each ending in a
-	 * NUL. The caller initializes and finalizes it. */
-	struct tally_buf paths;
+	struct mount_sync sync;
 	/* Of the lock; the caller sets them before the job begins. */
 	uint64_t session;
 	char tenant[TALLY_TENANT_MAX + 1];
 };
+
+/* timeout_ms applies to each mount of the cluster. interrupted is called about
+ * every 50 ms of a wait. Returning true ends it, with TALLY_EINTR. */
+void mounts_init(struct mounts *m, tally_msec timeout_ms,
+    bool (*interrupted)(void *arg), void *arg);
+void mounts_fini(struct mounts *m);
 
 /* Pass the barrier of each mount that this process can use and that belongs to
  * the cluster with this ID. Returns TALLY_EAGAIN if one fails. Prints a warning
@@ -35,7 +32,7 @@ int mounts_sync_again(const struct mounts *m, const char *cluster,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Have those of the lock's tenant fence the caller's process group. This is for
- * a child process, so it does not call m->interrupted. Returns TALLY_EAGAIN if
+ * a child process, so it does not call interrupted. Returns TALLY_EAGAIN if
  * one fails. Prints a warning for one that cannot see the group. */
 int mounts_begin_job(
     const struct mounts *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -45,6 +45,8 @@ from decimal import Decimal
 from typing import IO, Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
+from . import _mounts
+
 __all__ = ["Change", "Client", "Conflict", "Denied", "Error", "Event", "Gap", "Lock", "LockLost",
            "Locked", "NotFound", "OutcomeUnknown", "Refused", "RolledBack", "Stream",
            "Transaction", "Unavailable"]
@@ -422,23 +424,8 @@ _CREDENTIAL = re.compile(r"tally_user_[0-9a-f]{16}_[\w-]{36,}")  # with its key'
 _RENEW_AGE_S, _USABLE_AGE_S = 60, 240
 
 
-class _Mount(NamedTuple):
-    device: str
-    path: str
-    source: str
-
-
-def _mounts_of_root() -> list[_Mount]:
-    def decode(field: bytes) -> str:
-        return os.fsdecode(re.sub(rb"\\([0-3][0-7]{2})", lambda m: bytes([int(m[1], 8)]), field))
-
-    mounts = []
-    with contextlib.suppress(FileNotFoundError), open("/proc/self/mountinfo", "rb") as table:
-        for line in table:
-            own, _, common = (part.split(b" ") for part in line.partition(b" - fuse.tallyfs "))
-            if b",user_id=0," in common[-1]:
-                mounts.append(_Mount(decode(own[2]), decode(own[4]), decode(common[0])))
-    return mounts
+def _mounts_of_root() -> list[_mounts.Mount]:
+    return [mount for mount in _mounts.table() if mount.is_roots]
 
 
 def _boot_time() -> float:
@@ -467,7 +454,7 @@ class _Credentials:
             return bool(self.addresses & _addresses(source))
         return False
 
-    def _open_root(self, mount: _Mount, cleanup: contextlib.ExitStack) -> int | None:
+    def _open_root(self, mount: _mounts.Mount, cleanup: contextlib.ExitStack) -> int | None:
         """Return a descriptor of the mount, if it uses our key file and one of our addresses."""
         try:
             root = os.open(mount.path, os.O_PATH | os.O_DIRECTORY)
@@ -1154,6 +1141,15 @@ class _Cluster:
                 self.idle.append(connection)
         return _Response(status, headers, body)
 
+    def identify(self, source: str) -> str:
+        """Return the ID of the cluster at a mount's source, or "". No API key is sent, since
+        another user may have chosen the source."""
+        with contextlib.suppress(Error, ValueError), contextlib.closing(
+                _Cluster(source, None, self.ca_file, None, _mounts.IDENTIFY_S)) as other:
+            other.send(_Request("GET /livez HTTP/1.1\r\n"))
+            return other.id
+        return ""
+
     def reload_key(self) -> str:
         if self.key and os.path.isfile(self.key_file):  # a pipe can be read only once
             with contextlib.suppress(OSError, ValueError):
@@ -1746,10 +1742,17 @@ class Lock(_Operations):
         self._session, self._ttl = str(grant["session"]), ttl
         self._ended = threading.Event()
         self._pid = os.getpid()
+        self._mounts = _mounts.Sync(cluster.timeout)
         self._renew(cluster.timeout)
         while self._remaining() < ttl / 3:  # a failover has used up most of that lease
             self._renew(cluster.timeout)
         threading.Thread(target=self._keep, name="tallyfs lock", daemon=True).start()
+        try:
+            self._mounts.catch_up(cluster.id, cluster.identify)
+            self.check()
+        except BaseException:
+            self._ended.set()
+            raise
 
     def _renew(self, timeout: float) -> None:
         sent = time.monotonic()
@@ -1823,12 +1826,24 @@ class Client(_Operations):
 
         Raise Locked after waiting in line for `wait` seconds. The end of the statement raises
         LockLost unless the cluster confirms that the lock was held throughout. A missing key is
-        created empty, so give the lock another name than the data that it protects. To read
-        through a mount, first run `sync MOUNTPOINT` inside the statement."""
-        held = self._acquire(_split(name, "keys")[1], ttl, time.monotonic() + wait, shared)
+        created empty, so give the lock another name than the data that it protects.
+
+        The statement begins once this host's mounts of the cluster show every earlier write, and
+        its end waits until they have stored the files that it closed. If a mount fails to do so
+        within the client's timeout, the lock is released, and the statement raises Unavailable
+        or OutcomeUnknown, respectively."""
         try:
-            yield held
+            held = self._acquire(_split(name, "keys")[1], ttl, time.monotonic() + wait, shared)
+        except _mounts.MountError as error:
+            raise Unavailable(str(error), "TALLY_EAGAIN") from None
+        try:
+            try:
+                yield held
+            finally:  # the next holder must also see what a body that failed has written
+                doubt = held._mounts.wait_for_closes() if held._pid == os.getpid() else ""
             held._confirm()
+            if doubt:
+                raise OutcomeUnknown(doubt, "TALLY_EUNKNOWN")
         finally:
             if held._pid == os.getpid():  # not by a forked process that exits
                 held._ended.set()
