@@ -55,6 +55,10 @@ libfs_a_SOURCES = \
 	fs/core/invalidator.h \
 	fs/core/kernel_attr.c \
 	fs/core/kernel_attr.h \
+	fs/core/kernel_name.c \
+	fs/core/kernel_name.h \
+	fs/core/missing.c \
+	fs/core/missing.h \
 	fs/core/ops_table.h \
 	fs/core/removals.c \
 	fs/core/removals.h \
@@ -65,6 +69,7 @@ libfs_a_SOURCES = \
 	fs/fuse/ops.c \
 	fs/fuse/ops_allocate.c \
 	fs/fuse/ops.h \
+	fs/fuse/ops_barrier.c \
 	fs/fuse/ops_file.c \
 	fs/fuse/ops_job.c \
 	fs/fuse/ops_lock.c \

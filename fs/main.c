@@ -32,6 +32,8 @@
 #include "fs/core/barrier.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/kernel_name.h"
+#include "fs/core/missing.h"
 #include "fs/core/removals.h"
 #include "fs/core/trimmer.h"
 #include "fs/core/writeback.h"
@@ -99,6 +101,7 @@ static int fs_init(
 	    .began_ns = tally_clock_real_ns(),
 	    .is_read_only = opts->read_only,
 	    .is_sync = opts->sync,
+	    .is_nocto = opts->nocto,
 	    .maps_shared = opts->shared_mmap || opts->read_only,
 	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
 	    .invalidate = ops_invalidate,
@@ -120,6 +123,8 @@ static int fs_init(
 	fs->content = content_cache_new(fs->inodes, CONTENT_CACHE_BYTES);
 	fs->writeback = writeback_new(fs);
 	fs->barrier = barrier_new();
+	fs->names = kernel_names_new(fs);
+	fs->missing = fs->is_nocto ? missing_new() : NULL;
 	fs->removals = removals_new();
 	fs->trimmer = trimmer_new(fs);
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
@@ -150,10 +155,12 @@ static void fs_fini(struct fs *fs)
 	incomplete_free(fs->incomplete);
 	barrier_free(fs->barrier);
 	writeback_free(fs->writeback);
+	missing_free(fs->missing);
 	removals_free(fs->removals);
 	trimmer_free(fs->trimmer);
 	content_cache_free(fs->content);
 	inode_table_free(fs->inodes);
+	kernel_names_free(fs->names);
 	for (unsigned space = 0; space < SPACES; space++) {
 		invalidator_free(fs->invalidators[space]);
 		invalidation_map_free(fs->cache[space]);
@@ -349,6 +356,7 @@ static int serve(
 	remote_start(fs->remote);
 	locks_start(fs->locks);
 	writeback_start(fs->writeback);
+	kernel_names_start(fs->names, channel_can_expire_names());
 	if (supervisor_generation() > 1) {
 		ops_restore(fs);
 	} else {
@@ -367,6 +375,7 @@ static int serve(
 	writeback_stop(fs->writeback);
 	if (supervisor_has_handed_over())
 		_exit(0); /* the service's next process needs the records */
+	kernel_names_stop(fs->names);
 	locks_stop(fs->locks);
 	trimmer_stop(fs->trimmer);
 	remote_stop(fs->remote);

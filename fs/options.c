@@ -57,6 +57,8 @@ static const struct fuse_opt options_table[] = {
     {"async", offsetof(struct options, sync), 0},
     OPT("user=", names_user),
     OPT("shared_mmap", shared_mmap),
+    OPT("nocto", nocto),
+    {"cto", offsetof(struct options, nocto), 0},
     OPT("ro", read_only),
     {"rw", offsetof(struct options, read_only), 0},
     KEEP("ro"),
@@ -103,7 +105,8 @@ static const char options_help[] =
     "  -o subdir=PATH        mount only this directory, such as keys/app\n"
     "  -o keyfile=FILE       file that contains an API key\n"
     "  -o ca=FILE            CA certificate for an https:// source\n"
-    "  -o consistency=local  let the cache trail other hosts briefly (default)\n"
+    "  -o nocto              open files without a request, for a distant host\n"
+    "  -o consistency=local  a command sees every earlier write (default)\n"
     "  -o consistency=linearizable\n"
     "                        always read the newest state; implies cache=none\n"
     "  -o cache=coherent     cache what the change feed covers (default)\n"

@@ -26,6 +26,7 @@ struct options {
 	int foreground;
 	int no_symfollow;
 	int shared_mmap;
+	int nocto;
 	int read_only;
 	int sync;
 	int names_user; /* user=NAME is given */

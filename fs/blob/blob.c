@@ -679,10 +679,11 @@ static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
 
 /* Return true if h may have been found through an outdated name in the cache.
  * entry_open() has verified that of a writer. */
-static bool has_unverified_path(const struct caller *c, const struct handle *h)
+static bool has_unverified_path(
+    const struct fs *fs, const struct caller *c, const struct handle *h)
 {
 	return !handle_is_writable(h) && !(h->flags & O_CREAT) &&
-	       entry_must_verify_path(c, h->inode);
+	       entry_must_verify_path(fs, c, h->inode);
 }
 
 /* Like blob_load(), but also verify n's path, and give the reader the head of
@@ -751,7 +752,7 @@ static int open_version(
 	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
 		return blob_set_base_to_list(n, &(struct blob_list){0}, &attr);
 	if (needs_list(c, h, &attr))
-		err = has_unverified_path(c, h)
+		err = has_unverified_path(fs, c, h)
 			  ? load_named(fs, c, n, reader)
 			  : blob_load(fs, c, n, VERIFY_NOTHING);
 	else if (b->is_dirty && !n->is_removed &&

@@ -10,6 +10,7 @@
 #include "fs/core/handle.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/missing.h"
 #include "fs/core/overwrite.h"
 #include "fs/util/invalidation_map.h"
 
@@ -442,17 +443,23 @@ void attr_cache_set_empty(struct inode *dir, const struct caller_seen *seen)
 
 bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name)
 {
-	struct caller_seen empty;
+	struct caller_seen seen = {0};
 	struct remote_at at;
 
+	if (fs->missing)
+		seen = missing_find(fs->missing, dir, name);
 	inode_lock(dir);
-	empty = dir->attr.empty;
+	if (dir->attr.empty.revision > seen.revision)
+		seen = dir->attr.empty;
 	inode_unlock(dir);
-	return empty.revision && is_watched(fs, dir) &&
-	       invalidator_is_current(fs->invalidators[dir->space]) &&
-	       !attr_cache_address(fs, dir, name, &at) &&
+	if (!seen.revision || !is_watched(fs, dir))
+		return false;
+	if (!fs->is_nocto &&
+	    !invalidator_is_current(fs->invalidators[dir->space]))
+		return false;
+	return !attr_cache_address(fs, dir, name, &at) &&
 	       invalidation_map_is_valid(
-		   fs->cache[dir->space], tally_bytes_str(at.path), &empty, 0);
+		   fs->cache[dir->space], tally_bytes_str(at.path), &seen, 0);
 }
 
 bool attr_cache_lend(

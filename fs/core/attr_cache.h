@@ -56,7 +56,7 @@ void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns);
 void attr_cache_set_empty(struct inode *dir, const struct caller_seen *seen);
 /* Return true if this mount created dir, and the feed is current and has
  * reported nothing about name since. This saves a request for each new file.
- * Otherwise a missing name is never cached. */
+ * Other missing names are cached only with -o nocto (missing.h). */
 bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name);
 /* Invalidate what a change of path at revision affects. is_name says that the
  * name was added or removed. The namespace must have a cache. */

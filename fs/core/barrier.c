@@ -9,8 +9,9 @@
 #include "base/thread.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/kernel_name.h"
 #include "fs/core/overwrite.h"
-#include "fs/rpc/remote_fs.h"
+#include "fs/rpc/remote.h"
 #include "fs/supervisor/channel.h"
 #include "fs/util/invalidation_map.h"
 
@@ -90,12 +91,18 @@ void barrier_wait_for_closes(struct barrier *b, const struct caller *c)
 	(void)pthread_mutex_unlock(&b->lock);
 }
 
-void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision)
+void barrier_reach(struct fs *fs, const struct caller *c,
+    enum inode_space space, uint64_t revision)
+{
+	invalidator_await(fs->invalidators[space], revision);
+	invalidator_await_others(fs, space, revision);
+	kernel_name_settle(fs->names, c);
+}
+
+static void expire_open_files(struct fs *fs, uint64_t revision)
 {
 	struct barrier *b = fs->barrier;
 
-	invalidator_await(fs->invalidators[space], revision);
-	invalidator_await_others(fs, space, revision);
 	(void)pthread_mutex_lock(&b->lock);
 	if (revision > fs->granted_revision)
 		fs->granted_revision = revision;
@@ -106,6 +113,13 @@ void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision)
 		    fs, list_of(p, struct handle, barrier_link)->inode);
 	}
 	(void)pthread_mutex_unlock(&b->lock);
+}
+
+void barrier_pass(struct fs *fs, const struct caller *c, enum inode_space space,
+    uint64_t revision)
+{
+	barrier_reach(fs, c, space, revision);
+	expire_open_files(fs, revision);
 }
 
 struct barrier_file *barrier_select_files(
@@ -155,16 +169,12 @@ struct barrier_file *barrier_list_files(struct fs *fs, uint32_t uid)
 
 int barrier_sync(struct fs *fs, struct caller *c)
 {
-	/* Any read will do. Every API key may make this one. */
-	const struct remote_at root = {0};
-	struct tally_attr unused;
-	int err;
+	const int err = invalidator_sync(fs, c);
 
-	channel_pass_turn();
-	err = remote_stat(fs->remote, c, &root, &unused);
 	if (err)
 		return err;
-	barrier_pass(fs, SPACE_KEYS, remote_seen_revision(fs->remote));
+	kernel_name_settle(fs->names, c);
+	expire_open_files(fs, c->seen.revision);
 	remote_changed(fs->remote); /* for the generated files */
 	return 0;
 }
@@ -176,8 +186,11 @@ static bool should_owe(void *arg)
 	return fs->owed_barrier || !remote_is_up(fs->remote);
 }
 
-static void end_loan(struct inode *n, void *fs)
+static void end_loan(struct inode *n, void *arg)
 {
+	struct fs *fs = arg;
+
+	inode_doubt_name(fs->inodes, n);
 	(void)kernel_attr_recall(fs, n);
 }
 
@@ -213,6 +226,7 @@ int barrier_sync_or_owe(struct fs *fs, struct caller *c, bool *out_is_owed)
 		*out_is_owed = err == TALLY_EAGAIN && should_owe(fs);
 	if (*out_is_owed) {
 		owe(fs);
+		kernel_name_settle(fs->names, c);
 		return 0;
 	}
 	c->msg = impatient.msg;

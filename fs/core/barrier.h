@@ -7,9 +7,13 @@
  *
  * - Each namespace's change feed is applied up to the lock's revision before
  *   its cache is used again, or else everything cached of it is dropped.
+ * - The kernel uses no name that has changed (kernel_name.h).
  * - An open file checks its version when it finds that fs->grants has changed.
  *   The kernel must request its attributes again, and drops its pages if they
  *   differ (kernel_attr.h).
+ *
+ * An open is a barrier too, but leaves other descriptors alone, like a command
+ * in ctl/ and a line from watch/ (fuse/ops_barrier.c).
  *
  * A mount that reaches no quorum *owes* the barrier of `tally lock` instead. It
  * drops its caches, which only linearizable reads can fill again. Whatever it
@@ -57,9 +61,13 @@ void barrier_begin_close(struct barrier *b, struct handle *h);
  * or until c is interrupted. */
 void barrier_wait_for_closes(struct barrier *b, const struct caller *c);
 
-/* Make later reads observe every change up to a revision that this mount has
- * seen. space is that of the lock. Waits for each feed for up to a second. */
-void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision);
+/* Make later lookups and opens observe every change up to a revision that this
+ * mount has seen. space is in use. Waits for each feed for up to a second. */
+void barrier_reach(struct fs *fs, const struct caller *c,
+    enum inode_space space, uint64_t revision);
+/* The same for open files too. space is that of the lock. */
+void barrier_pass(struct fs *fs, const struct caller *c, enum inode_space space,
+    uint64_t revision);
 /* The same for every change that the cluster has acknowledged to any client.
  * Returns TALLY_EAGAIN without a quorum, or another error of remote.h. */
 int barrier_sync(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;

@@ -46,6 +46,8 @@ struct fs {
 	struct content_cache *content;
 	struct writeback *writeback;
 	struct barrier *barrier;
+	struct kernel_names *names;
+	struct missing *missing; /* NULL without -o nocto */
 	struct removals *removals;
 	struct trimmer *trimmer;
 	/* Features, which are opaque to the core. */
@@ -66,6 +68,7 @@ struct fs {
 	bool has_tenant;  /* a tenant other than the default */
 	bool maps_shared; /* MAP_SHARED is allowed on direct_io files */
 	bool is_read_only;
+	bool is_nocto;           /* opens trust the cache */
 	bool is_sync;            /* every open has O_SYNC */
 	bool has_lost_changes;   /* that the previous worker had buffered */
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */

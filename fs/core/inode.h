@@ -114,6 +114,13 @@ struct inode_kernel {
 	unsigned drops;          /* by all refreshes */
 };
 
+/* The kernel's copy of the name (kernel_name.h). Changed under the table's
+ * lock. */
+struct inode_loan {
+	_Atomic bool is_lent; /* since the last recall */
+	_Atomic tally_msec recalled_ms;
+};
+
 /* Owned by content_cache.c and protected by its lock. */
 struct inode_content {
 	struct list link;
@@ -159,6 +166,7 @@ struct inode {
 	bool is_detached;
 	bool is_retired;       /* lookups of its file get another inode */
 	uint64_t correction;   /* the latest; see inode_corrections() */
+	tally_nsec doubted_ns; /* see inode_doubt_name() */
 	bool has_locked_names; /* see inode_lock_names() */
 	/* The table's slot for the extra name last looked up, or NULL. */
 	_Atomic tally_msec *extra_contended_ms;
@@ -168,6 +176,10 @@ struct inode {
 	struct list pending;
 	struct list recent;
 	struct supervisor_inode *record; /* recovery record */
+
+	struct inode_loan loan;
+	_Atomic tally_nsec
+	    chmod_ns; /* when the feed last reported attributes */
 
 	_Atomic(struct file *) file;
 
@@ -329,7 +341,35 @@ void inode_set_ino(struct inode_table *t, struct inode *n, uint64_t ino);
 
 bool inode_is_detached(struct inode_table *t, const struct inode *n);
 
+/* Return true if n is, or is below, the directory ino or a detached one. */
+bool inode_may_be_within(
+    struct inode_table *t, const struct inode *n, uint64_t ino);
+
+/* --- names that the kernel caches; see kernel_name.h */
+
+/* Gets a name and the node ID of its directory, with the table locked. */
+typedef void inode_loan_fn(uint64_t dir, const char *name, void *arg);
+/* Have fn called whenever an inode loses a name that is lent. */
+void inode_table_on_recall(struct inode_table *t, inode_loan_fn *fn, void *arg);
+/* Record a loan. Returns false if n lacks this name, or it is contended. */
+bool inode_lend_name(struct inode_table *t, struct inode *n,
+    const struct inode *dir, const char *name);
+/* If n's name is lent, call fn; forget that; or do both with the table's fn. */
+void inode_visit_loan(
+    struct inode_table *t, struct inode *n, inode_loan_fn *fn, void *arg);
+void inode_end_loan(struct inode_table *t, struct inode *n);
+void inode_recall_name(struct inode_table *t, struct inode *n);
+
 /* --- outdated lookups; see fuse/ops_path.c */
+
+/* Recall n's name, and record that a call in progress may have used it although
+ * it was wrong. Detaching n does that too. */
+void inode_doubt_name(struct inode_table *t, struct inode *n);
+/* Return true if that has happened to n or a directory above it after the
+ * monotonic time since_ns. With checks_modes, a change of attributes counts
+ * too. Earlier events are ignored once no call can be that old. */
+bool inode_was_doubted(struct inode_table *t, const struct inode *n,
+    tally_nsec since_ns, bool checks_modes);
 
 /* Record that a lookup of name returns n. */
 void inode_record_lookup(struct inode_table *t, struct inode *n,
@@ -364,6 +404,7 @@ enum inode_route {
 	INODE_BY_NUMBER,    /* relative to the nearest addressable inode */
 	INODE_BY_LAST_NAME, /* the same, but starting at the parent */
 	INODE_BY_PATH,      /* from the root; TALLY_ESTALE if any is detached */
+	INODE_BY_LAST_PATH, /* from the root, also by names that are lost */
 };
 
 /* Initialize *out to address n or, unless name is NULL, an entry in it. Can

@@ -19,8 +19,30 @@
  * next. */
 enum { NEXT_REQUEST_MS = 2000 };
 
-static void detach(struct inode *n)
+static void end_loan(struct inode *n)
 {
+	if (n->loan.is_lent)
+		n->loan.recalled_ms = tally_clock_mono_ms();
+	n->loan.is_lent = false;
+}
+
+static void recall(struct inode_table *t, struct inode *n)
+{
+	if (n->loan.is_lent)
+		t->recall(n->parent->id, n->name, t->recall_arg);
+	end_loan(n);
+}
+
+static void doubt(struct inode_table *t, struct inode *n)
+{
+	if (n->lookups && !n->is_detached)
+		n->doubted_ns = tally_clock_mono_ns();
+	recall(t, n);
+}
+
+static void detach(struct inode_table *t, struct inode *n)
+{
+	doubt(t, n);
 	n->is_detached = true;
 	if (n->record)
 		n->record->is_detached = true;
@@ -28,7 +50,7 @@ static void detach(struct inode *n)
 
 static void displace(struct inode_table *t, struct inode *n)
 {
-	detach(n);
+	detach(t, n);
 	inode_hash_remove(&t->hash, n, INODE_BY_NAME);
 }
 
@@ -69,7 +91,7 @@ static void detach_twins(struct inode_table *t, const struct inode *n,
 	     twin = table_next_twin(t, n->ino, twin))
 		if (twin != n && (!inode_is_same_directory(twin->parent, dir) ||
 				     strcmp(twin->name, name) != 0))
-			detach(twin);
+			detach(t, twin);
 }
 
 /* Give n, which must be referenced, a name. */
@@ -90,6 +112,7 @@ static void place(struct inode_table *t, struct inode *n, struct inode *dir,
 	}
 	if (old)
 		displace(t, old);
+	doubt(t, n);
 	break_cycle(t, n, dir);
 	inode_hash_remove(&t->hash, n, INODE_BY_NAME);
 	free(n->name);
@@ -109,7 +132,7 @@ static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 	if (inode_is_addressable(ino))
 		inode_hash_add(&t->hash, n, INODE_BY_INO);
 	if (n->is_retired)
-		detach(n);
+		detach(t, n);
 	if (n->record)
 		n->record->ino = ino;
 }
@@ -302,7 +325,7 @@ static void leave_old_path(
 		return;
 	/* A move between twins is no rename. */
 	if (!keeps_name || !inode_is_same_directory(n->parent, w->parent))
-		detach(n);
+		detach(t, n);
 	if (is_misnamed(n))
 		refuse(t, n);
 	for (const struct inode *p = n->parent; p; p = p->parent)
@@ -360,12 +383,13 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 	other = table_find(t, INODE_BY_INO, n->ino);
 	if (other && other != n && n->kind != TALLY_KIND_DIR &&
 	    !n->is_superseded) { /* from a lookup during the rename */
-		detach(other);
+		detach(t, other);
 		other->is_retired = true;
 	}
 	renumber(t, n, n->ino);
 	if (n->name_revision <= revision) {
 		place(t, n, dir, name, revision);
+		n->doubted_ns = 0; /* the kernel knows of this move */
 	} else if (n->kind == TALLY_KIND_DIR && n->parent != dir) {
 		/* The name is outdated already, but see invariant 4. */
 		displace(t, n);
@@ -374,7 +398,7 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 		inode_save(n);
 	}
 	if (n->is_superseded)
-		detach(n);
+		detach(t, n);
 	table_unlock(t);
 }
 
@@ -384,7 +408,7 @@ bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision)
 
 	table_lock(t);
 	if (n->parent && (!revision || revision > n->name_revision)) {
-		detach(n);
+		detach(t, n);
 		n->name_revision = MAX(revision, n->name_revision);
 	}
 	is_detached = n->is_detached;
@@ -421,7 +445,7 @@ void inode_record_generation(
 {
 	table_lock(t);
 	if (n->is_superseded) {
-		detach(n);
+		detach(t, n);
 		renumber(t, n, n->ino);
 		n->name_revision = MAX(revision, n->name_revision);
 	}
@@ -461,6 +485,97 @@ bool inode_is_detached(struct inode_table *t, const struct inode *n)
 	is_detached = n->is_detached;
 	table_unlock(t);
 	return is_detached;
+}
+
+bool inode_may_be_within(
+    struct inode_table *t, const struct inode *n, uint64_t ino)
+{
+	bool is_within = false;
+
+	table_lock(t);
+	for (; n && !n->row; n = n->parent)
+		is_within |= n->ino == ino || n->is_detached;
+	table_unlock(t);
+	return is_within;
+}
+
+/* --- names that the kernel caches */
+
+void inode_table_on_recall(struct inode_table *t, inode_loan_fn *fn, void *arg)
+{
+	t->recall = fn;
+	t->recall_arg = arg;
+}
+
+bool inode_lend_name(struct inode_table *t, struct inode *n,
+    const struct inode *dir, const char *name)
+{
+	bool is_lent;
+
+	if (inode_is_contended(t, name))
+		return false;
+	table_lock(t);
+	is_lent = !n->is_detached && table_find_name(t, dir, name) == n;
+	if (is_lent) {
+		n->loan.is_lent = true;
+		n->lookup = LOOKUP_CACHED;
+	}
+	table_unlock(t);
+	return is_lent;
+}
+
+void inode_visit_loan(
+    struct inode_table *t, struct inode *n, inode_loan_fn *fn, void *arg)
+{
+	table_lock(t);
+	if (n->loan.is_lent)
+		fn(n->parent->id, n->name, arg);
+	table_unlock(t);
+}
+
+void inode_end_loan(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	end_loan(n);
+	table_unlock(t);
+}
+
+void inode_recall_name(struct inode_table *t, struct inode *n)
+{
+	if (!n->loan.is_lent)
+		return;
+	table_lock(t);
+	recall(t, n);
+	table_unlock(t);
+}
+
+/* --- outdated lookups */
+
+void inode_doubt_name(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	doubt(t, n);
+	table_unlock(t);
+}
+
+bool inode_was_doubted(struct inode_table *t, const struct inode *n,
+    tally_nsec since_ns, bool checks_modes)
+{
+	const tally_nsec oldest_ns =
+	    tally_clock_mono_ns() - (tally_nsec)NEXT_REQUEST_MS * NS_PER_MS;
+	bool was_doubted = false;
+
+	since_ns = MAX(since_ns, oldest_ns);
+	table_lock(t);
+	for (; n; n = n->parent) {
+		/* A confirmed lookup was right at its time. */
+		if (!n->row && n->lookup != LOOKUP_CONFIRMED)
+			was_doubted |= n->doubted_ns > since_ns;
+		if (checks_modes && n->kind == TALLY_KIND_DIR)
+			was_doubted |= n->chmod_ns > since_ns;
+	}
+	table_unlock(t);
+	return was_doubted;
 }
 
 void inode_contend(struct inode_table *t, const char *name)
@@ -552,6 +667,8 @@ void inode_each_pending(struct inode_table *t, const struct inode *dir,
 	table_unlock(t);
 }
 
+/* --- addresses */
+
 /* Insert one or more components before path[*start]. */
 static int prepend(
     char path[TALLY_PATH_MAX + 1], size_t *start, const char *name)
@@ -571,7 +688,7 @@ static int prepend(
 static bool needs_name(
     const struct inode *n, enum inode_route route, bool is_last)
 {
-	if (route == INODE_BY_PATH)
+	if (route == INODE_BY_PATH || route == INODE_BY_LAST_PATH)
 		return true;
 	/* The daemon does not know its number. */
 	if (n->is_pending || !inode_is_addressable(n->ino))
@@ -698,6 +815,7 @@ void inode_table_forget_numbers(struct inode_table *t)
 	file_forget_numbers();
 	for (struct inode *n = NULL; (n = inode_hash_next(&t->hash, n));) {
 		n->name_revision = 0;
+		doubt(t, n);
 		if (n->row || n->is_pending)
 			continue;
 		renumber(t, n, 0);

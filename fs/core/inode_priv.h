@@ -37,6 +37,8 @@ struct inode_table {
 	_Atomic uint64_t corrections;
 	struct inode *dead; /* to be freed once the lock is released */
 	_Atomic tally_msec contended_ms[CONTENDED_NAMES]; /* until when */
+	inode_loan_fn *recall;
+	void *recall_arg;
 };
 
 static inline bool inode_is_implicit(uint64_t ino)

@@ -36,6 +36,8 @@ enum {
 	LATE_MS = 900,
 	QUIET_MS = PROGRESS_MS + LATE_MS,
 	CURRENT_MS = 20, /* a longer silence may be an outage */
+	/* For a progress event that is on its way, before asking again. */
+	ANNOUNCED_MS = 20,
 	/* So many changes in a second make an unused mount dormant. */
 	BUSY_CHANGES = 100,
 	UNUSED_MS = 1000,
@@ -56,7 +58,8 @@ struct invalidator {
 	_Atomic uint64_t id;           /* the number of the open feed */
 	_Atomic tally_msec used_ms;    /* of the last request */
 	_Atomic bool is_dormant;       /* requests wait for the feed */
-	pthread_mutex_t deferral_lock; /* serializes defer() */
+	pthread_mutex_t sweep_lock;    /* held while all loans are ended */
+	_Atomic tally_msec lease_ms;   /* when it ends without another event */
 	_Atomic uint64_t barriers;     /* since the last request */
 	_Atomic uint64_t deferred;     /* the revision to wait for; 0 = none */
 	_Atomic int waiting_fd;        /* see struct tally_request */
@@ -70,6 +73,7 @@ struct invalidator {
 	uint64_t position;  /* every change up to this revision was applied */
 	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
 	uint64_t revision;  /* argument of the visitors below */
+	uint64_t moved;     /* likewise: the number of a renamed directory */
 	struct tally_backoff backoff;
 	tally_msec warned_ms; /* 0 = not since the last feed */
 	int warned_err;
@@ -131,6 +135,22 @@ static void detach(struct inode *n, void *arg)
 		notify(f, n);
 }
 
+/* Recall n's name if a change at its path may have outdated that. */
+static void recall_name(
+    struct invalidator *f, struct inode *n, bool is_exact, bool is_name)
+{
+	if (n->row || n->is_pending || f->revision <= n->name_revision)
+		return;
+	if (is_exact && is_name) {
+		inode_doubt_name(f->fs->inodes, n);
+		return;
+	}
+	/* An overwrite can give a file's name a new inode, and an implicit
+	 * directory vanishes with its last entry. */
+	if (n->kind != TALLY_KIND_DIR || !inode_is_addressable(n->ino))
+		inode_recall_name(f->fs->inodes, n);
+}
+
 /* Recall the entry at path. If its name changed, also recall its directory and
  * any implicit directories above that. */
 static void apply_path(
@@ -145,6 +165,7 @@ static void apply_path(
 	while (n && (exact || is_name)) {
 		struct inode *parent = NULL;
 
+		recall_name(f, n, exact, is_name);
 		recall(n, f);
 		if (is_name && !n->row &&
 		    (exact || !inode_is_addressable(n->ino)))
@@ -228,11 +249,40 @@ static void recall_invalid(struct inode *n, void *arg)
 {
 	struct invalidator *f = arg;
 	struct tally_attr unused;
+	struct remote_at at;
 
-	if (n->space == f->space && n->lookups &&
-	    !attr_cache_get(f->fs, n, &unused) &&
-	    attr_cache_recall(n, UINT64_MAX))
+	if (n->space != f->space || !n->lookups ||
+	    attr_cache_get(f->fs, n, &unused))
+		return;
+	if (attr_cache_address(f->fs, n, NULL, &at))
+		inode_doubt_name(f->fs->inodes, n);
+	else
+		inode_recall_name(f->fs->inodes, n);
+	if (attr_cache_recall(n, UINT64_MAX))
 		notify(f, n);
+}
+
+/* The feed reports changes by path, and so misses what is below a directory
+ * whose path the table has wrong, or has had wrong until this event. */
+static void recall_moved(struct inode *n, void *arg)
+{
+	struct invalidator *f = arg;
+
+	if (n->space == f->space && n->loan.is_lent && n->ino != f->moved &&
+	    inode_may_be_within(f->fs->inodes, n, f->moved))
+		inode_recall_name(f->fs->inodes, n);
+	recall(n, f);
+}
+
+/* Record that the kernel may have checked an earlier mode of an entry. */
+static void apply_chmod(struct invalidator *f, struct tally_bytes path)
+{
+	bool exact;
+	struct inode *n = inode_nearest(f->fs->inodes, f->space, path, &exact);
+
+	if (n && exact)
+		n->chmod_ns = tally_clock_mono_ns();
+	inode_put(f->fs->inodes, n);
 }
 
 static void apply_change(struct invalidator *f, const struct tally_event *e)
@@ -250,8 +300,11 @@ static void apply_change(struct invalidator *f, const struct tally_event *e)
 		if (apply_move(f, e, e->from) || moves_root(f, e)) {
 			invalidation_map_raise(f->map, e->revision);
 			f->revision = UINT64_MAX;
-			inode_each(f->fs->inodes, recall, f);
+			f->moved = e->ino;
+			inode_each(f->fs->inodes, recall_moved, f);
 		}
+	} else if (e->kind == TALLY_EVENT_ATTR) {
+		apply_chmod(f, e->path);
 	} else if (e->kind == TALLY_EVENT_DELETE ||
 		   e->kind == TALLY_EVENT_EXPIRE ||
 		   e->kind == TALLY_EVENT_RMDIR) {
@@ -268,6 +321,7 @@ static void apply_progress(struct invalidator *f, const struct tally_event *e)
 	f->feed.quiet_ms =
 	    LATE_MS + (unsigned)MIN(MAX(e->version, (uint64_t)PROGRESS_MS),
 			  (uint64_t)PROGRESS_MAX_MS);
+	f->lease_ms = tally_clock_mono_ms() + f->feed.quiet_ms;
 	notify_missed(f);
 	if (f->has_changed_tree && invalidation_map_is_on(f->map))
 		inode_each(f->fs->inodes, recall_invalid, f);
@@ -307,12 +361,22 @@ int invalidator_apply(struct invalidator *f, const struct tally_event *e)
 	return 0;
 }
 
+static void doubt_name(struct inode *n, void *arg)
+{
+	const struct invalidator *f = arg;
+
+	if (n->space == f->space && !n->row)
+		inode_doubt_name(f->fs->inodes, n);
+}
+
 void invalidator_disconnect(struct invalidator *f, int err)
 {
+	(void)pthread_mutex_lock(&f->sweep_lock);
 	if (err == TALLY_ERANGE)
 		f->has_position = false;
 	if (invalidation_map_is_on(f->map)) {
 		invalidation_map_end(f->map);
+		inode_each(f->fs->inodes, doubt_name, f);
 		if (f->dormant_ms)
 			tally_log(TALLY_LOG_INFO,
 			    "caching paused until the mount is used again",
@@ -327,6 +391,7 @@ void invalidator_disconnect(struct invalidator *f, int err)
 	f->revision = UINT64_MAX;
 	inode_each(f->fs->inodes, recall, f);
 	notify_missed(f);
+	(void)pthread_mutex_unlock(&f->sweep_lock);
 }
 
 /* Count a change, and return true if the mount should become dormant. */
@@ -530,7 +595,7 @@ struct invalidator *invalidator_new(struct fs *fs, enum inode_space space)
 	f->space = space;
 	f->map = fs->cache[space];
 	f->waiting_fd = -1;
-	(void)pthread_mutex_init(&f->deferral_lock, NULL);
+	(void)pthread_mutex_init(&f->sweep_lock, NULL);
 	f->backoff = (struct tally_backoff){
 	    .first_ms = BACKOFF_MIN_MS, .max_ms = BACKOFF_MAX_MS};
 	tally_buf_init(&f->input, SIZE_MAX);
@@ -561,7 +626,7 @@ void invalidator_free(struct invalidator *f)
 		return;
 	tally_buf_fini(&f->input);
 	tally_buf_fini(&f->missed);
-	(void)pthread_mutex_destroy(&f->deferral_lock);
+	(void)pthread_mutex_destroy(&f->sweep_lock);
 	free(f);
 }
 
@@ -613,6 +678,11 @@ bool invalidator_may_lend(struct invalidator *f)
 	return !f->deferred;
 }
 
+tally_msec invalidator_lease_ms(const struct invalidator *f)
+{
+	return f->lease_ms;
+}
+
 bool invalidator_is_current(struct invalidator *f)
 {
 	struct pollfd input = {.fd = f->waiting_fd, .events = POLLIN};
@@ -646,12 +716,23 @@ static void distrust(struct inode *n, void *arg)
 	(void)kernel_attr_recall(f->fs, n);
 }
 
+/* Return true if f caches. If it does not, the kernel has no loans either. */
+static bool is_caching(struct invalidator *f)
+{
+	if (!f)
+		return false;
+	if (invalidation_map_is_on(f->map))
+		return true;
+	(void)pthread_mutex_lock(&f->sweep_lock);
+	(void)pthread_mutex_unlock(&f->sweep_lock);
+	return false;
+}
+
 void invalidator_await(struct invalidator *f, uint64_t revision)
 {
 	const struct caller mount = {0};
 
-	if (!f || !invalidation_map_is_on(f->map) ||
-	    invalidator_wait(f, &mount, revision))
+	if (!is_caching(f) || invalidator_wait(f, &mount, revision))
 		return;
 	invalidation_map_raise(f->map, revision);
 	inode_each(f->fs->inodes, distrust, f);
@@ -661,7 +742,10 @@ static void end_loan(struct inode *n, void *arg)
 {
 	const struct invalidator *f = arg;
 
-	if (n->space != f->space || !attr_cache_recall(n, UINT64_MAX))
+	if (n->space != f->space)
+		return;
+	inode_recall_name(f->fs->inodes, n);
+	if (!attr_cache_recall(n, UINT64_MAX))
 		return;
 	/* The reply that introduces n may still be on its way. */
 	if (kernel_attr_recall(f->fs, n) == -ENOENT && n->lookups)
@@ -673,14 +757,14 @@ static bool defer(struct invalidator *f, uint64_t revision)
 {
 	uint64_t barriers;
 
-	(void)pthread_mutex_lock(&f->deferral_lock);
+	(void)pthread_mutex_lock(&f->sweep_lock);
 	/* In this order, either a loan is refused or it resets the count. */
 	if (f->barriers >= IDLE_BARRIERS && revision > f->deferred)
 		f->deferred = revision;
 	barriers = f->barriers++;
 	if (barriers == IDLE_BARRIERS)
 		inode_each(f->fs->inodes, end_loan, f);
-	(void)pthread_mutex_unlock(&f->deferral_lock);
+	(void)pthread_mutex_unlock(&f->sweep_lock);
 	return barriers >= IDLE_BARRIERS;
 }
 
@@ -690,12 +774,48 @@ void invalidator_await_others(
 	for (unsigned space = 0; space < SPACES; space++) {
 		struct invalidator *f = fs->invalidators[space];
 
-		if (space == except ||
-		    !invalidation_map_is_on(fs->cache[space]))
+		if (space == except || !is_caching(f))
 			continue;
 		if (!defer(f, revision))
 			invalidator_await(f, revision);
 	}
+}
+
+bool invalidator_have_reached(struct fs *fs, uint64_t revision)
+{
+	const struct caller mount = {0};
+
+	for (unsigned space = 0; space < SPACES; space++) {
+		struct invalidator *f = fs->invalidators[space];
+
+		if (is_caching(f) &&
+		    !invalidation_map_wait(f->map, &mount, revision, 0))
+			return false;
+	}
+	return true;
+}
+
+int invalidator_sync(struct fs *fs, struct caller *c)
+{
+	const struct caller mount = {0};
+	uint64_t feeds[SPACES];
+	size_t count = 0;
+	int err;
+
+	for (unsigned space = 0; space < SPACES; space++) {
+		if (is_caching(fs->invalidators[space]))
+			feeds[count++] = fs->invalidators[space]->id;
+	}
+	err = remote_sync(fs->remote, c, feeds, count);
+	invalidator_check_history(fs);
+	for (unsigned space = 0; !err && space < SPACES; space++) {
+		struct invalidator *f = fs->invalidators[space];
+
+		if (f && !invalidation_map_wait(
+			     f->map, &mount, c->seen.revision, ANNOUNCED_MS))
+			invalidator_await(f, c->seen.revision);
+	}
+	return err;
 }
 
 static void forget_revisions(struct invalidator *f)

@@ -2,13 +2,10 @@
  *
  * A thread that follows the change feed of one namespace. It updates the
  * invalidation map, detaches inodes that were renamed or removed, and recalls
- * attributes from the kernel.
+ * attributes and names (kernel_name.h) from the kernel.
  *
- * It cannot recall names. That needs the directory's lock, which a request in
- * progress may hold, so a killed worker could never exit and be replaced. The
- * kernel therefore caches no names, and the mount answers lookups from its own
- * cache. Missing names are not cached, but see attr_cache_is_absent(). While
- * the feed is disconnected, nothing is.
+ * Missing names are not cached, but see attr_cache_is_absent(). While the feed
+ * is disconnected, nothing is.
  *
  * The kernel would retain a removed name that is never looked up again, and so
  * its inode here, until memory is short. Removed inodes are therefore pruned.
@@ -58,6 +55,8 @@ void invalidator_wake(struct invalidator *f);
 /* Announce that the kernel is to cache attributes. Returns false if it must
  * not, because a barrier has been deferred. */
 bool invalidator_may_lend(struct invalidator *f);
+/* Return the monotonic time until which the feed counts as connected. */
+tally_msec invalidator_lease_ms(const struct invalidator *f);
 
 /* Return true if the node has just reported that the feed is complete, and all
  * that has arrived since has been applied. A node sends a change before it
@@ -76,6 +75,12 @@ void invalidator_await(struct invalidator *f, uint64_t revision);
  * caches none of its attributes, and so cannot use it without a request. */
 void invalidator_await_others(
     struct fs *fs, enum inode_space except, uint64_t revision);
+/* Apply all feeds up to the newest revision that the cluster has acknowledged,
+ * and store that in c->seen. Takes one request, and returns its error. */
+int invalidator_sync(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
+/* Return true if each namespace that caches has been applied up to revision.
+ * For UINT64_MAX, that means that none caches. */
+bool invalidator_have_reached(struct fs *fs, uint64_t revision);
 
 /* If libtally has detected a rollback of the store since the last call, drop
  * all caches, revisions and inode numbers. Any thread. */

@@ -6,6 +6,7 @@
 #include <sys/param.h>
 
 #include "fs/core/attr_cache.h"
+#include "fs/core/kernel_name.h"
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/dropper.h"
 #include "fs/util/invalidation_map.h"
@@ -35,6 +36,8 @@ int kernel_attr_get(
 	err = n->ops->getattr(fs, c, n, out);
 	if (err)
 		return err;
+	if (n->kind == TALLY_KIND_DIR && kernel_name_is_gated(fs->names, n))
+		out->attr_ms = 0;
 	inode_lock(n);
 	if (n->kind != TALLY_KIND_FILE || !n->opens)
 		k->settled_ms = 0;

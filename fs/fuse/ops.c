@@ -15,6 +15,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/kernel_name.h"
 #include "fs/kv/directory.h"
 #include "fs/kv/entry.h"
 #include "fs/kv/value.h"
@@ -125,6 +126,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 
 	*o = (struct ops_call){.req = req,
 	    .fs = fuse_req_userdata(req),
+	    .began_ns = tally_clock_mono_ns(),
 	    .c = {.identity = CALLER_CHECKED,
 		.uid = ctx->uid,
 		.gid = ctx->gid,
@@ -138,6 +140,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.arg = req}};
 	remote_make_patient(o->fs->remote, &o->c);
 	o->c.corrections = inode_corrections(o->fs->inodes);
+	kernel_name_applied(o->fs->names, ops_thread(o));
 	invalidator_check_history(o->fs);
 }
 

@@ -27,6 +27,7 @@
 #include "fs/core/barrier.h"
 #include "fs/core/dir.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/kernel_name.h"
 #include "fs/core/writeback.h"
 #include "fs/fuse/read_order.h"
 #include "fs/kv/value.h"
@@ -160,7 +161,7 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 	ops_begin(&o, req);
 	o.open_rights = rights_to_open(rq.flags);
-	err = ops_run(&o, id, OPS_BY_PATH, do_open, &rq);
+	err = ops_run_open(&o, id, do_open, &rq);
 	if (err) {
 		if (err == TALLY_EPERM && o.inodes[0] && o.inodes[0]->row)
 			ops_done(&o, "open", o.inodes[0]->row->path, err);
@@ -168,6 +169,7 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 			ops_done(&o, NULL, "open", err);
 		return;
 	}
+	ops_barrier_renew(&o);
 	describe(&o, rq.handle, fi);
 	if (rq.handle->inode->kind == TALLY_KIND_DIR)
 		fi->direct_io = false;
@@ -222,12 +224,16 @@ static int create_or_open(struct ops_call *o, struct inode *dir,
     const char *name, const struct remote_make *m, struct open_request *rq,
     struct inode **out)
 {
-	for (int i = 0; i < CREATE_ATTEMPTS; i++) {
-		int err =
-		    dir->ops->make(o->fs, &o->c, dir, name, m, rq->flags, out);
+	const bool is_own_barrier = rq->flags & O_EXCL;
+	int err = is_own_barrier ? 0 : ops_barrier_open(o);
 
-		if (!err && (rq->flags & O_EXCL))
-			ops_barrier(o, *out);
+	if (err)
+		return err;
+	for (int i = 0; i < CREATE_ATTEMPTS; i++) {
+		err =
+		    dir->ops->make(o->fs, &o->c, dir, name, m, rq->flags, out);
+		if (!err && is_own_barrier)
+			ops_barrier_created(o, *out);
 		if (!err)
 			return do_open(o, *out, rq);
 		if (ops_must_repeat(o, &err))
@@ -280,6 +286,7 @@ static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
 	int err;
 
 	ops_begin(&o, req);
+	o.c.holds_directory = true;
 	err = do_create(&o, parent, name, mode, &rq, &e);
 	if (err) {
 		ops_done(&o, "create", name, err);
@@ -605,6 +612,7 @@ static void ops_fsyncdir(
 	(void)datasync;
 	(void)fi;
 	ops_begin(&o, req);
+	o.c.holds_directory = true;
 	locks_refresh_key(o.fs->locks); /* so that this also tests a new key */
 	err = ops_lock_barrier(&o, NULL);
 	if (!err)
@@ -653,8 +661,10 @@ static void add_attr(const struct listing *l, const struct dir_entry *d,
 	struct fuse_entry_param e;
 
 	l->o->c.has_attr = true;
-	if (n && !n->opens && !ops_entry(l->o, n, &e))
+	if (n && !n->opens && !ops_entry(l->o, n, &e)) {
+		ops_lend_name(l->o, l->dir, d->name, n, &e);
 		*out = e;
+	}
 	inode_put(l->o->fs->inodes, n);
 }
 
@@ -688,9 +698,13 @@ static void list(fuse_req_t req, size_t size, off_t offset,
 	struct listing l = {.o = &o,
 	    .with_attr = with_attr,
 	    .size = MIN(size, (size_t)LIST_MAX)};
+	const pid_t thread = ops_thread(&o);
 	int err = ops_inode(&o, h->inode->id, &l.dir);
 
+	o.c.holds_directory = true;
 	l.p = tally_realloc(NULL, l.size);
+	if (!err && !offset)
+		err = ops_barrier_list(&o, l.dir);
 	if (!err)
 		err = dir_read(o.fs, &o.c, h, (uint64_t)offset, on_entry, &l);
 	if (err) { /* readdir(3) takes ENOENT for a removed, empty directory */
@@ -700,6 +714,7 @@ static void list(fuse_req_t req, size_t size, off_t offset,
 		(void)fuse_reply_buf(req, l.p, l.len);
 		ops_end(&o);
 	}
+	kernel_name_replied(o.fs->names, thread);
 	free(l.p);
 }
 

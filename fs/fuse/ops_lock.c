@@ -75,7 +75,8 @@ static int ops_lock_commit(
 /* Make later reads observe the newest revision. */
 static void after_grant(struct fs *fs, struct handle *h)
 {
-	barrier_pass(fs, h->inode->space, remote_seen_revision(fs->remote));
+	barrier_pass(fs, &(struct caller){0}, h->inode->space,
+	    remote_seen_revision(fs->remote));
 	if (!h->locker.grants)
 		h->locker.grants = fs->grants;
 	ops_refresh_files(fs, h->uid, h->gid, h);

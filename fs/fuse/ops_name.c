@@ -8,8 +8,8 @@
  *
  * 1. A lookup is counted before the reply, so the change feed can recall what
  *    the reply lends, and is taken back if the kernel does not take the reply.
- * 2. Names cannot be recalled (core/invalidator.h), so the kernel caches only
- *    those that never change. */
+ * 2. The kernel caches a name that can change only as core/kernel_name.h
+ *    describes. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"
@@ -24,8 +24,8 @@
 #include "base/file.h"
 #include "base/libc.h"
 #include "fs/core/attr_cache.h"
-#include "fs/core/barrier.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/kernel_name.h"
 #include "fs/core/trimmer.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
@@ -56,17 +56,30 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 	return 0;
 }
 
+void ops_lend_name(struct ops_call *o, struct inode *dir, const char *name,
+    struct inode *n, struct fuse_entry_param *e)
+{
+	const unsigned ms = kernel_name_lend(o->fs->names, ops_thread(o), dir,
+	    name, n, (unsigned)(e->attr_timeout * MS_PER_S));
+
+	if (ms)
+		e->entry_timeout = seconds(ms);
+}
+
 /* Reply with n, if err is 0, and release it. what is NULL for a lookup, and
  * otherwise names the call that has created the name. */
 static void reply_entry(struct ops_call *o, struct inode *n, const char *what,
     const char *name, int err)
 {
+	const pid_t thread = ops_thread(o);
 	struct fuse_entry_param e;
 
 	if (!err && what)
-		ops_barrier(o, n);
+		ops_barrier_created(o, n);
 	if (!err)
 		err = ops_entry(o, n, &e);
+	if (!err && !what)
+		ops_lend_name(o, o->inodes[0], name, n, &e);
 	inode_put(o->fs->inodes, n);
 	if (err) {
 		ops_done(o, what, name, err);
@@ -74,6 +87,7 @@ static void reply_entry(struct ops_call *o, struct inode *n, const char *what,
 	}
 	if (fuse_reply_entry(o->req, &e) == -ENOENT)
 		inode_forget(o->fs->inodes, e.ino, 1);
+	kernel_name_replied(o->fs->names, thread);
 	ops_end(o);
 }
 
@@ -84,6 +98,8 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	int err;
 
 	ops_begin(&o, req);
+	o.c.holds_directory = true;
+	o.c.is_caught_up = ops_is_caught_up(&o);
 	err = ops_inode(&o, parent, &dir);
 	if (!err && strlen(name) > TALLY_NAME_MAX)
 		err = TALLY_ENAMETOOLONG;
@@ -93,20 +109,13 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		err = dir->ops->lookup(o.fs, &o.c, dir, name, &n);
 	o.c.by_number = true; /* as lookups always are */
 	(void)ops_must_repeat(&o, &err);
+	if (err == TALLY_ENOTFOUND)
+		err = ops_barrier_missing(&o, dir, name);
 	if (err == TALLY_ESTALE)
 		inode_contend(o.fs->inodes, name);
 	if (!err && n->ops->choose_view)
 		o.c.view = n->ops->choose_view(n);
 	reply_entry(&o, n, NULL, name, err);
-}
-
-/* The creation itself is known already, so do not wait for its event. */
-void ops_barrier(struct ops_call *o, const struct inode *n)
-{
-	if (n->space == SPACE_VIRTUAL || !o->c.seen.revision)
-		return;
-	barrier_pass(o->fs, n->space, o->c.seen.revision - 1);
-	ops_refresh_files(o->fs, o->c.uid, o->c.gid, NULL);
 }
 
 static void make(fuse_req_t req, fuse_ino_t parent, const char *what,
@@ -117,6 +126,7 @@ static void make(fuse_req_t req, fuse_ino_t parent, const char *what,
 	int err;
 
 	ops_begin(&o, req);
+	o.c.holds_directory = true;
 	err = ops_inode(&o, parent, &dir);
 	if (m->perm & S_ISGID)
 		ops_load_groups(&o);
@@ -187,6 +197,7 @@ static void ops_link(
 	int err;
 
 	ops_begin(&o, req);
+	o.c.holds_directory = true;
 	err = ops_inode(&o, parent, &dir);
 	if (!err)
 		err = ops_inode(&o, id, &from);
@@ -320,9 +331,14 @@ static void ops_getattr(
 
 	ops_begin(&o, req);
 	o.c.handle = fi ? supervisor_object(fi->fh) : NULL;
-	err = ops_run(&o, id, OPS_BY_HANDLE, do_getattr, &s);
+	err = ops_inode(&o, id, &n);
+	if (!err) {
+		kernel_name_pass_gate(o.fs->names, n);
+		err = ops_barrier_denial(&o, n);
+	}
+	if (!err)
+		err = ops_run_on(&o, n, OPS_BY_HANDLE, do_getattr, &s);
 	/* A working directory or O_PATH descriptor outlives its entry. */
-	n = o.inodes[0];
 	if (err == TALLY_ENOTFOUND && n && n->is_removed) {
 		o.c.has_attr = true;
 		err = do_getattr(&o, n, &s);
@@ -425,6 +441,7 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 	else
 		ops_begin(&o, req);
 	o.is_change = true;
+	o.c.holds_directory = true;
 	if (rq.changes.set & (REMOTE_SET_PERM | REMOTE_SET_GID))
 		ops_load_groups(&o);
 	if (h)
@@ -464,7 +481,7 @@ static void ops_readlink(fuse_req_t req, fuse_ino_t id)
 	int err;
 
 	ops_begin(&o, req);
-	err = ops_run(&o, id, OPS_BY_PATH, do_readlink, &target);
+	err = ops_run_open(&o, id, do_readlink, &target);
 	tally_buf_u8(&target, 0);
 	if (err || target.err) {
 		ops_done(&o, NULL, "readlink", err ? err : target.err);
@@ -574,6 +591,11 @@ static void ops_getxattr(
 	struct ops_call o;
 	int err;
 
+	/* After this error, "ls -l" stops asking on this file system. */
+	if (name && strcmp(name, "security.selinux") == 0) {
+		(void)fuse_reply_err(req, EOPNOTSUPP);
+		return;
+	}
 	/* The kernel asks for security.capability before every write. */
 	if (name && !is_store_mark(name) &&
 	    (strncmp(name, "security.", 9) == 0 ||

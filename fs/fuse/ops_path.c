@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Serves requests for an inode that has lost its name.
  *
- * The kernel caches no names, but the mount does, and its cache may be behind
- * the store. A name can also change between LOOKUP and the request that
- * follows. A change therefore has the daemon verify the path, and a read
- * notices that the content is gone. Such a request is refused with ESTALE, and
- * the kernel repeats the system call, but only once (retry_estale() in
- * include/linux/namei.h).
+ * The kernel and the mount cache names, and may be behind the store. A name can
+ * also change between LOOKUP and the request that follows. A change therefore
+ * has the daemon verify the path, and a read notices that the content is gone.
+ * Such a request is refused with ESTALE, and the kernel repeats the system
+ * call, but only once (retry_estale() in include/linux/namei.h).
  *
  * That second attempt need not be recognized. The refusal makes the name
  * "contended", and every lookup of such a name is "confirmed": it
@@ -21,7 +20,8 @@
  * Invariants:
  *
  * 1. Calls on a descriptor are never repeated, so a request that could be one,
- *    such as GETATTR, is never refused.
+ *    such as GETATTR, is not refused. ops_barrier_denial() is the exception,
+ *    for an inode that is not open and whose mode has just changed.
  * 2. An open never rebinds. The kernel's permission check sends a GETATTR
  *    before it, whose reply carries the size of the new content.
  * 3. An inode is not rebound while a confirmed lookup reserves it.
@@ -44,12 +44,11 @@ int ops_refuse(struct ops_call *o)
 		(void)attr_cache_catch_up(o->fs, &o->c, o->inodes[0]->space);
 	inode_refuse(o->fs->inodes, o->inodes[0]);
 	inode_refuse(o->fs->inodes, o->inodes[1]);
+	ops_barrier_refused(o);
 	return TALLY_ESTALE;
 }
 
-/* Return true if the call may have reached an inode by a path that it
- * has lost. */
-static bool is_misnamed(const struct ops_call *o)
+bool ops_is_misnamed(const struct ops_call *o)
 {
 	struct inode_table *t = o->fs->inodes;
 
@@ -63,8 +62,7 @@ static bool is_misnamed(const struct ops_call *o)
 	return false;
 }
 
-/* Return the rights of a caller other than root, as the kernel derives them. */
-static unsigned rights_of(struct ops_call *o, const struct tally_attr *attr)
+unsigned ops_rights(struct ops_call *o, const struct tally_attr *attr)
 {
 	struct stat st;
 
@@ -82,7 +80,7 @@ int ops_authorize(struct ops_call *o, struct inode *n, unsigned rights)
 	if (!o->c.rebinds || o->c.uid == 0)
 		return 0;
 	attr_cache_last(n, &attr);
-	return rights & ~rights_of(o, &attr) ? TALLY_EACCES : 0;
+	return rights & ~ops_rights(o, &attr) ? TALLY_EACCES : 0;
 }
 
 bool ops_has_lost_rights(
@@ -96,7 +94,7 @@ bool ops_has_lost_rights(
 	if (now.mode == checked->mode && now.uid == checked->uid &&
 	    now.gid == checked->gid)
 		return false;
-	return o->open_rights & ~rights_of(o, &now);
+	return o->open_rights & ~ops_rights(o, &now);
 }
 
 /* Call fn once more, for a request other than an open that has found
@@ -139,28 +137,43 @@ static bool checks_name_first(const struct ops_call *o)
 	return o->is_change || (o->open_rights & W_OK);
 }
 
-int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
+int ops_run_on(struct ops_call *o, struct inode *n, enum ops_access access,
     ops_inode_fn *fn, void *arg)
 {
-	struct inode *n;
-	bool may_refuse;
-	int err = ops_inode(o, id, &n);
-
-	if (err)
-		return err;
-	may_refuse =
+	const bool may_refuse =
 	    access == OPS_BY_PATH || (access == OPS_BY_ANY && !n->opens);
-	if (may_refuse && checks_name_first(o) && is_misnamed(o))
+	int err;
+
+	if (may_refuse && checks_name_first(o) && ops_is_misnamed(o))
 		return ops_refuse(o);
 	o->c.by_path = may_refuse;
 	err = fn(o, n, arg);
 	if (err != TALLY_ESTALE)
 		return err;
-	if (may_refuse && is_misnamed(o))
+	if (may_refuse && ops_is_misnamed(o))
 		return ops_refuse(o);
 	o->c.by_number = true;
 	err = o->open_rights ? fn(o, n, arg) : run_stale(o, n, fn, arg);
 	return err == TALLY_ESTALE ? ops_refuse(o) : err;
+}
+
+int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
+    ops_inode_fn *fn, void *arg)
+{
+	struct inode *n;
+	const int err = ops_inode(o, id, &n);
+
+	return err ? err : ops_run_on(o, n, access, fn, arg);
+}
+
+int ops_run_open(struct ops_call *o, fuse_ino_t id, ops_inode_fn *fn, void *arg)
+{
+	struct inode *n;
+	int err = ops_inode(o, id, &n);
+
+	if (!err)
+		err = ops_barrier_open(o);
+	return err ? err : ops_run_on(o, n, OPS_BY_PATH, fn, arg);
 }
 
 bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n)
@@ -174,14 +187,14 @@ bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n)
 	    ((parent.mode & S_ISVTX) && attr.uid != o->c.uid &&
 		attr.uid != parent.uid))
 		return false;
-	return o->c.uid == 0 || !(o->open_rights & ~rights_of(o, &attr));
+	return o->c.uid == 0 || !(o->open_rights & ~ops_rights(o, &attr));
 }
 
 bool ops_must_repeat(struct ops_call *o, int *err)
 {
 	if (*err != TALLY_ESTALE || !o->inodes[0])
 		return false;
-	if (is_misnamed(o)) {
+	if (ops_is_misnamed(o)) {
 		*err = ops_refuse(o);
 		return false;
 	}

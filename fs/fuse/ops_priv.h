@@ -15,6 +15,7 @@ struct ops_call {
 	struct caller c;
 	struct inode *inodes[2]; /* referenced by ops_inode() */
 	char *groups;
+	tally_nsec began_ns;  /* monotonic */
 	unsigned open_rights; /* R_OK, W_OK and X_OK, as an open needs them */
 	bool is_change;       /* of attributes, which returns no data */
 	uint64_t job_call;    /* from jobs_fence(), or 0 */
@@ -71,7 +72,7 @@ int ops_fence(struct ops_call *o, const struct handle *h) TALLY_MUST_CHECK;
 void ops_fence_close(struct ops_call *o, const struct handle *h);
 
 /* Return the calling thread, or 0 if it is in another PID namespace. It may be
- * used only to store earlier, to fence or to refuse. */
+ * used only to store earlier, to fence, to refuse or to save requests. */
 pid_t ops_thread(const struct ops_call *o);
 /* Add the caller's job of `tally lock`, if it has one, to the fence. */
 void ops_job_fence(struct ops_call *o);
@@ -95,8 +96,19 @@ typedef int ops_inode_fn(struct ops_call *o, struct inode *n, void *arg);
  * second attempt is served as ops_path.c describes. */
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg) TALLY_MUST_CHECK;
+/* The same for the inode n of the request, from ops_inode(). */
+int ops_run_on(struct ops_call *o, struct inode *n, enum ops_access access,
+    ops_inode_fn *fn, void *arg) TALLY_MUST_CHECK;
+/* The same for an open or a readlink, which begin with their barrier. */
+int ops_run_open(struct ops_call *o, fuse_ino_t id, ops_inode_fn *fn,
+    void *arg) TALLY_MUST_CHECK;
 enum { OPS_OWNER = 010 }; /* a right besides R_OK, W_OK and X_OK */
 
+/* Return the rights of a caller other than root, as the kernel derives them. */
+unsigned ops_rights(struct ops_call *o, const struct tally_attr *attr);
+/* Return true if the call may have reached an inode by a path that it has
+ * lost. */
+bool ops_is_misnamed(const struct ops_call *o);
 /* Set o->c.rebinds and, if n was ever rebound, check that the caller has all of
  * these rights to it. Returns TALLY_EACCES otherwise. */
 int ops_authorize(
@@ -114,6 +126,11 @@ int ops_refuse(struct ops_call *o) TALLY_MUST_CHECK;
 int ops_entry(struct ops_call *o, struct inode *n,
     struct fuse_entry_param *out) TALLY_MUST_CHECK;
 
+/* Let the kernel cache the name in such an entry, if that is safe. The reply
+ * must be followed by kernel_name_replied(). */
+void ops_lend_name(struct ops_call *o, struct inode *dir, const char *name,
+    struct inode *n, struct fuse_entry_param *e);
+
 /* Write through h, with the checks and the fence of a WRITE request. */
 int ops_write_file(struct ops_call *o, struct handle *h,
     struct file_write *w) TALLY_MUST_CHECK;
@@ -129,8 +146,28 @@ void ops_refresh_all_files(struct fs *fs);
  * view of n. */
 void ops_refresh_siblings(struct ops_call *o, struct inode *n, unsigned view);
 
+/* --- the barriers of opens; see ops_barrier.c */
+
+/* Return true if an open by the calling thread needs no barrier. */
+bool ops_is_caught_up(const struct ops_call *o);
+/* Before an open, a creation in, or a readlink of o->inodes[0]. Returns
+ * TALLY_ESTALE if the kernel must resolve the path again. */
+int ops_barrier_open(struct ops_call *o) TALLY_MUST_CHECK;
+/* After an open. If it has asked the cluster, that may count as a barrier. */
+void ops_barrier_renew(struct ops_call *o);
+/* Before the first part of a listing. */
+int ops_barrier_list(struct ops_call *o, struct inode *dir) TALLY_MUST_CHECK;
+/* After a lookup has not found name in dir. Returns TALLY_ENOTFOUND, unless the
+ * kernel must resolve the path again or the barrier fails. */
+int ops_barrier_missing(
+    struct ops_call *o, struct inode *dir, const char *name) TALLY_MUST_CHECK;
+/* Before a GETATTR, by which the kernel may deny an open. Returns TALLY_ESTALE
+ * if it must resolve the path again. */
+int ops_barrier_denial(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
+/* Record that the kernel will do that, and that it will not do so twice. */
+void ops_barrier_refused(const struct ops_call *o);
 /* After the exclusive creation of a name for n, which may serve as a lock. */
-void ops_barrier(struct ops_call *o, const struct inode *n);
+void ops_barrier_created(struct ops_call *o, const struct inode *n);
 
 /* Set the handlers that each file defines. */
 void ops_add_file(struct fuse_lowlevel_ops *t);

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "fs/blob/incomplete.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/kernel_name.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
 
@@ -59,6 +60,7 @@ void ops_restore(struct fs *fs)
 	uint32_t at = 0;
 
 	inode_table_restore(fs->inodes);
+	kernel_names_restore(fs->names);
 	for (; (r = supervisor_handle_next(&at)); count++) {
 		struct inode *n = inode_get(fs->inodes, r->inode);
 		struct handle *h = n ? reopen(fs, n, r) : NULL;

@@ -14,6 +14,8 @@
 #include "fs/core/dir.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/kernel_name.h"
+#include "fs/core/missing.h"
 #include "fs/core/removals.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
@@ -86,6 +88,11 @@ static int check_subdir(struct fs *fs, struct caller *c, struct inode *dir)
 	return attr.flags & TALLY_ATTR_IMPLICIT ? 0 : TALLY_ENOTFOUND;
 }
 
+static bool is_implicit(const struct inode *dir)
+{
+	return !dir->row && !inode_is_addressable(dir->ino);
+}
+
 /* df(1) opens the mount point, so an outage is left for the listing to report.
  * A missing root is not, since readdir(3) takes ENOENT for an empty listing. */
 static int directory_open(struct fs *fs, struct caller *c, struct handle *h)
@@ -96,7 +103,12 @@ static int directory_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (c->no_wait || !remote_is_prompt(fs->remote))
 		return dir_open(fs, c, h);
 	quick.no_wait = true;
-	err = check_subdir(fs, &quick, h->inode);
+	if (is_implicit(h->inode) &&
+	    !c->by_number) /* the feed does not report its end */
+		err = entry_get_attr(
+		    fs, &quick, h->inode, &(struct tally_attr){0});
+	else
+		err = check_subdir(fs, &quick, h->inode);
 	if (!err || err == TALLY_EAGAIN)
 		return dir_open(fs, c, h);
 	c->msg = quick.msg;
@@ -147,6 +159,8 @@ static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
 	if (!err)
 		err = confirms ? fetch_name(fs, c, &at, &attr, &content)
 			       : remote_stat(fs->remote, c, &at, &attr);
+	if (err == TALLY_ENOTFOUND && fs->missing)
+		missing_add(fs->missing, dir, name, c->seen);
 	if (err)
 		return err == TALLY_ENOTFOUND
 			   ? err
@@ -190,7 +204,8 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	*out = NULL;
 	invalidator_open(fs->invalidators[dir->space]);
 	entry_verify_path(fs, c, dir);
-	if (!old && !confirms && !entry_is_close_to_open(dir) &&
+	if (!old && !confirms && c->is_caught_up &&
+	    !entry_is_close_to_open(fs, dir) &&
 	    attr_cache_is_absent(fs, dir, name))
 		return TALLY_ENOTFOUND;
 	while (!err && !*out && !(*out = find_cached(fs, dir, name, confirms)))
@@ -643,6 +658,8 @@ static int remove_entry(struct fs *fs, struct caller *c, struct inode *dir,
 		unlink_end(
 		    fs, c, f, !err, is_dir || !removed.nlink ? removed.ino : 0);
 	}
+	if (!err)
+		kernel_name_removed(fs->names, dir, name);
 	inode_put(fs->inodes, n);
 	return err;
 }
@@ -764,6 +781,8 @@ static int rename_entry(
 		if (!err)
 			rename_inode(fs, c, from, r->to_dir, r->to, &attr);
 	}
+	if (!err)
+		kernel_name_renamed(fs->names, r, from.is_extra ? NULL : n);
 	inode_put(fs->inodes, n);
 	inode_put(fs->inodes, old);
 	return err;
@@ -771,11 +790,19 @@ static int rename_entry(
 
 /* --- one change at a time in a directory, by whichever route */
 
+static int lock_names(
+    struct fs *fs, const struct caller *c, struct inode *a, struct inode *b)
+{
+	kernel_name_changing(fs->names, a);
+	kernel_name_changing(fs->names, b);
+	return inode_lock_names(fs->inodes, c, a, b);
+}
+
 static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, const struct remote_make *m, int flags,
     struct inode **out)
 {
-	int err = inode_lock_names(fs->inodes, c, dir, dir);
+	int err = lock_names(fs, c, dir, dir);
 
 	if (err)
 		return err;
@@ -787,7 +814,7 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct inode *n, struct inode **out)
 {
-	int err = inode_lock_names(fs->inodes, c, dir, dir);
+	int err = lock_names(fs, c, dir, dir);
 
 	if (err)
 		return err;
@@ -799,7 +826,7 @@ static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
 static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, bool is_dir)
 {
-	int err = inode_lock_names(fs->inodes, c, dir, dir);
+	int err = lock_names(fs, c, dir, dir);
 
 	if (err)
 		return err;
@@ -811,7 +838,7 @@ static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
 static int directory_rename(
     struct fs *fs, struct caller *c, const struct inode_rename *r)
 {
-	int err = inode_lock_names(fs->inodes, c, r->from_dir, r->to_dir);
+	int err = lock_names(fs, c, r->from_dir, r->to_dir);
 
 	if (err)
 		return err;

@@ -12,6 +12,7 @@
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/kernel_name.h"
 #include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
 #include "fs/util/invalidation_map.h"
@@ -102,8 +103,10 @@ void entry_changed(struct fs *fs, const struct caller *c, struct inode *n,
 {
 	attr_cache_record_change(fs, c, n, NULL, attr->version == 1);
 	/* The feed reports this too, but perhaps after the next lookup. */
-	if (n->kind == TALLY_KIND_DIR && attr_may_be_denied(fs, attr, X_OK))
+	if (n->kind == TALLY_KIND_DIR && attr_may_be_denied(fs, attr, X_OK)) {
 		(void)attr_cache_catch_up(fs, c, n->space);
+		kernel_name_settle(fs->names, c);
+	}
 	entry_update(fs, c, n, attr, true);
 }
 
@@ -606,7 +609,7 @@ static bool is_known_current(
 {
 	struct tally_attr attr;
 
-	if (entry_is_close_to_open(n) ||
+	if (entry_is_close_to_open(fs, n) ||
 	    attr_may_be_denied(fs, &known->attr, R_OK))
 		return false;
 	return attr_cache_get(fs, n, &attr) &&
@@ -630,9 +633,10 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 	return read_at(fs, c, n, &at, known, out);
 }
 
-bool entry_must_verify_path(const struct caller *c, const struct inode *n)
+bool entry_must_verify_path(
+    const struct fs *fs, const struct caller *c, const struct inode *n)
 {
-	return entry_is_close_to_open(n) && !c->by_number && !c->no_wait &&
+	return entry_is_close_to_open(fs, n) && !c->by_number && !c->no_wait &&
 	       !inode_is_stale(n);
 }
 
@@ -742,7 +746,7 @@ static int entry_readlink(
 
 	if (n->kind != TALLY_KIND_SYMLINK)
 		err = TALLY_EINVAL;
-	else if (entry_must_verify_path(c, n))
+	else if (entry_must_verify_path(fs, c, n))
 		err = entry_read_named(fs, c, n, known, NULL, &target);
 	else
 		err = entry_read(fs, c, n, known, false, &target);

@@ -16,9 +16,10 @@ extern const struct inode_ops entry_ops;
 /* Return true if an open must find what any host has closed. The feed may be
  * too slow for that, so neither content nor a missing name comes from the
  * cache. */
-static inline bool entry_is_close_to_open(const struct inode *n)
+static inline bool entry_is_close_to_open(
+    const struct fs *fs, const struct inode *n)
 {
-	return n->space == SPACE_BLOBS;
+	return n->space == SPACE_BLOBS && !fs->is_nocto;
 }
 
 /* Address n, or name in it, by inode number. Returns TALLY_ESTALE if n is known
@@ -82,7 +83,8 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf **out) TALLY_MUST_CHECK;
 
 /* Return true if c must not rely on the cached names that have led to n. */
-bool entry_must_verify_path(const struct caller *c, const struct inode *n);
+bool entry_must_verify_path(
+    const struct fs *fs, const struct caller *c, const struct inode *n);
 /* Like entry_read(), but always ask, and return TALLY_ESTALE unless n still has
  * the path under which it is cached. head is as in struct remote_at. */
 int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,

@@ -54,6 +54,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/kernel_attr.h"
+#include "fs/core/kernel_name.h"
 #include "fs/core/overwrite.h"
 #include "fs/core/truncation.h"
 #include "fs/core/writeback.h"
@@ -1170,6 +1171,8 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 	int err;
 
 	h->inode->claimed_views |= claim;
+	if (claim) /* only a lookup can give other programs another view */
+		kernel_name_expire(fs->names, c, h->inode);
 	err = open_view(fs, c, h);
 	h->inode->claimed_views &= ~claim;
 	return err;

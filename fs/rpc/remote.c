@@ -479,7 +479,7 @@ static int run_once(struct remote *r, struct caller *c,
 	rq.caller = user = remote_format_caller(c, rq.is_read);
 	if (user && c->identity == CALLER_CHECKED)
 		rq.headers = "X-Tally-Modes: checked\r\n";
-	else if (!user)
+	else if (!user && !rq.headers)
 		rq.headers = remote_format_reader(c, reader);
 	rq.deadline_ms = choose_deadline(&attempt, rq.deadline_ms);
 	if (c->is_short_write || is_long_read(&attempt))

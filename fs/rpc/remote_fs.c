@@ -192,6 +192,30 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
 	return call_for_attr(r, c, &k, out);
 }
 
+/* Any read will do, and every API key may make this one. */
+int remote_sync(
+    struct remote *r, struct caller *c, const uint64_t *feeds, size_t count)
+{
+	const enum caller_identity identity = c->identity;
+	struct tally_buf header = tally_buf(SIZE_MAX);
+	struct tally_attr unused;
+	struct remote_call k;
+	int err;
+
+	for (size_t i = 0; i < count; i++)
+		tally_buf_printf(&header, "%s%" PRIu64 "%s",
+		    i ? "." : "Prefer: progress=", feeds[i],
+		    i + 1 < count ? "" : "\r\n");
+	tally_buf_u8(&header, 0);
+	call_init(&k, "fs_stat", &(struct remote_at){0});
+	k.request.headers = count && !header.err ? (char *)header.p : NULL;
+	c->identity = CALLER_MOUNT; /* which has opened the feeds */
+	err = call_for_attr(r, c, &k, &unused);
+	c->identity = identity;
+	tally_buf_fini(&header);
+	return err;
+}
+
 /* Move what follows the chunk list in body to head. */
 static void take_head(const struct tally_attr *attr, struct tally_buf *body,
     struct tally_buf *head)

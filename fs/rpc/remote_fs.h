@@ -46,6 +46,10 @@ struct remote_at {
 
 int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
     struct tally_attr *out) TALLY_MUST_CHECK;
+/* Set c->seen to the newest revision that the cluster has acknowledged, and ask
+ * the node to report that much on the feeds with these numbers. */
+int remote_sync(struct remote *r, struct caller *c, const uint64_t *feeds,
+    size_t count) TALLY_MUST_CHECK;
 
 /* Read a value, link target or chunk list into *out, which the caller must
  * finalize. If the entry is still at revision "have", out_attr->kind is 0 and

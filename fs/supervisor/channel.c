@@ -20,7 +20,8 @@
 
 /* In flags2 of INIT. Some installed linux/fuse.h lack them. */
 enum {
-	CHANNEL_MMAP = 1 << 4, /* FUSE_DIRECT_IO_ALLOW_MMAP */
+	CHANNEL_EXPIRE_ONLY = 1 << 3, /* FUSE_HAS_EXPIRE_ONLY */
+	CHANNEL_MMAP = 1 << 4,        /* FUSE_DIRECT_IO_ALLOW_MMAP */
 	/* FUSE_NO_EXPORT_SUPPORT: a forgotten node ID cannot be looked up, so
 	 * there are no persistent file handles. */
 	CHANNEL_NO_EXPORT = 1 << 6,
@@ -122,6 +123,12 @@ int channel_init(struct fuse_session *se, bool maps_shared)
 	reply.out.flags |= saved->in.flags & FUSE_INIT_EXT;
 	reply.out.flags2 |= saved->in.flags2 & wanted;
 	return write(fd, &reply, (size_t)len) < 0 ? -errno : 0;
+}
+
+bool channel_can_expire_names(void)
+{
+	return supervisor_init_request()->in.flags2 & CHANNEL_EXPIRE_ONLY &&
+	       !tally_old_kernel_is_forced();
 }
 
 /* --- reading requests */

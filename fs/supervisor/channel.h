@@ -23,6 +23,9 @@ enum { CHANNEL_DATA_PAGES = 256 };
  * Unless maps_shared, MAP_SHARED fails with ENODEV on direct_io files. That is
  * the only way to refuse a mapping, because mmap(2) sends no request. */
 int channel_init(struct fuse_session *se, bool maps_shared);
+/* After that, return true if the kernel can expire a name without detaching
+ * the mounts below it (Linux 6.5). */
+bool channel_can_expire_names(void);
 
 struct channel_opts {
 	unsigned threads_max;

@@ -34,6 +34,7 @@ enum {
 	WAIT_MS = 10000,
 	WAITERS_MAX = 32,
 	EXIT_POLL_NS = 50000000,
+	EXPIRE_ONLY = 1,    /* FUSE_EXPIRE_ONLY, which some headers lack */
 	TAKEOVER_MS = 1000, /* for the service's next process to take over */
 };
 
@@ -45,8 +46,17 @@ struct drop {
 	bool is_of_page; /* drop only the one at offset */
 };
 
+/* The message ends after the name's NUL. */
+struct expiry {
+	uint64_t ticket;
+	uint64_t dir; /* from here on, struct fuse_notify_inval_entry_out */
+	uint32_t len;
+	uint32_t flags;
+	char name[NAME_MAX + 1];
+};
+
 /* Shared by the dropper and all workers. Tickets are served in order. */
-struct dropper_shared {
+struct dropper_queue {
 	uint64_t sent;
 	_Atomic uint64_t done;
 	_Atomic uint32_t futex; /* changes after done */
@@ -54,8 +64,11 @@ struct dropper_shared {
 
 static struct {
 	struct fuse_session *se;
-	struct dropper_shared *shared;
+	struct dropper_queue *shared;
+	struct dropper_queue *names;
 	int socket;
+	int names_socket;
+	_Atomic bool is_expiring; /* in the dropper */
 	_Atomic unsigned waiters;
 	pthread_mutex_t lock; /* protects shared->sent and has_failed */
 	bool has_failed;
@@ -104,6 +117,28 @@ static void dropper_drop(const struct drop *d)
 	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &range, sizeof(range));
 }
 
+static void dropper_finish(struct dropper_queue *q, uint64_t ticket)
+{
+	q->done = ticket;
+	q->futex++;
+	(void)syscall(SYS_futex, &q->futex, FUTEX_WAKE, INT_MAX, NULL, NULL, 0);
+}
+
+static void *dropper_expire_names(void *arg)
+{
+	struct expiry e;
+	ssize_t len;
+
+	while ((len = recv(state.names_socket, &e, sizeof(e), 0)) > 0) {
+		state.is_expiring = true;
+		dropper_write(0, FUSE_NOTIFY_INVAL_ENTRY, &e.dir,
+		    (size_t)len - offsetof(struct expiry, dir));
+		state.is_expiring = false;
+		dropper_finish(state.names, e.ticket);
+	}
+	return arg;
+}
+
 /* If the process outlives all workers, a drop is waiting for a request. */
 static void *dropper_rescue(void *arg)
 {
@@ -116,14 +151,15 @@ static void *dropper_rescue(void *arg)
 	rq = tally_alloc(size);
 	dropper_write(0, SUPERVISOR_NOTIFY_RESEND, NULL, 0);
 	while (read(fuse_session_fd(state.se), rq, size) > 0)
-		if (rq->opcode == FUSE_READ || rq->opcode == FUSE_WRITE)
+		if (rq->opcode == FUSE_READ || rq->opcode == FUSE_WRITE ||
+		    state.is_expiring)
 			dropper_write(rq->unique, -ENOTCONN, NULL, 0);
 	return arg;
 }
 
-[[noreturn]] static void dropper_main(int socket)
+[[noreturn]] static void dropper_main(int socket, int names_socket)
 {
-	pthread_t rescuer;
+	pthread_t rescuer, expirer;
 	sigset_t all;
 	struct drop d;
 
@@ -133,16 +169,16 @@ static void *dropper_rescue(void *arg)
 	(void)setsid();
 	(void)prctl(PR_SET_NAME, "page-dropper");
 	state.socket = socket;
+	state.names_socket = names_socket;
 	if (pthread_create(&rescuer, NULL, dropper_rescue, NULL) ||
-	    pthread_detach(rescuer))
+	    pthread_detach(rescuer) ||
+	    pthread_create(&expirer, NULL, dropper_expire_names, NULL))
 		_exit(1);
 	while (recv(socket, &d, sizeof(d), 0) > 0) {
 		dropper_drop(&d);
-		state.shared->done = d.ticket;
-		state.shared->futex++;
-		(void)syscall(SYS_futex, &state.shared->futex, FUTEX_WAKE,
-		    INT_MAX, NULL, NULL, 0);
+		dropper_finish(state.shared, d.ticket);
 	}
+	(void)pthread_join(expirer, NULL); /* which may need the rescuer */
 	_exit(0);
 }
 
@@ -240,33 +276,38 @@ static void dropper_report(void)
 
 void dropper_start(struct fuse_session *se)
 {
-	void *p = mmap(NULL, sizeof(*state.shared), PROT_READ | PROT_WRITE,
+	void *p = mmap(NULL, 2 * sizeof(*state.shared), PROT_READ | PROT_WRITE,
 	    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-	int ends[2];
+	int ends[2], names[2];
 	pid_t child;
 
 	if (p == MAP_FAILED ||
-	    socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends)) {
+	    socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) ||
+	    socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, names)) {
 		dropper_report();
 		return;
 	}
 	state.se = se;
 	state.shared = p;
+	state.names = state.shared + 1;
 	/* Fork twice, so that the worker is the supervisor's only child. */
 	child = fork();
 	if (child == 0) {
 		(void)close(ends[0]);
+		(void)close(names[0]);
 		if (fork() == 0)
-			dropper_main(ends[1]);
+			dropper_main(ends[1], names[1]);
 		_exit(0);
 	}
 	(void)close(ends[1]);
+	(void)close(names[1]);
 	state.socket = ends[0];
+	state.names_socket = names[0];
 	if (child > 0)
 		(void)waitpid(child, NULL, 0);
 }
 
-static uint64_t dropper_queue(struct drop d)
+static uint64_t dropper_enqueue(struct drop d)
 {
 	if (!state.shared)
 		return 0;
@@ -283,13 +324,55 @@ static uint64_t dropper_queue(struct drop d)
 
 uint64_t dropper_send(uint64_t id, uint64_t size)
 {
-	return dropper_queue((struct drop){.id = id, .size = size});
+	return dropper_enqueue((struct drop){.id = id, .size = size});
 }
 
 uint64_t dropper_send_page(uint64_t id, uint64_t offset)
 {
-	return dropper_queue(
+	return dropper_enqueue(
 	    (struct drop){.id = id, .offset = offset, .is_of_page = true});
+}
+
+/* Sleep until q's futex differs from "seen", for at most timeout_ns. */
+static void dropper_sleep(
+    struct dropper_queue *q, uint32_t seen, tally_nsec timeout_ns)
+{
+	(void)syscall(SYS_futex, &q->futex, FUTEX_WAIT, seen,
+	    &(struct timespec){.tv_nsec = timeout_ns}, NULL, 0);
+}
+
+uint64_t dropper_send_name(uint64_t dir, const char *name)
+{
+	struct expiry e = {
+	    .dir = dir, .len = (uint32_t)strlen(name), .flags = EXPIRE_ONLY};
+
+	if (!state.names)
+		return 0;
+	memcpy(e.name, name, e.len);
+	e.ticket = ++state.names->sent;
+	if (send(state.names_socket, &e,
+		offsetof(struct expiry, name) + e.len + 1,
+		MSG_DONTWAIT | MSG_NOSIGNAL) < 0)
+		return 0;
+	return e.ticket;
+}
+
+bool dropper_has_expired(uint64_t ticket)
+{
+	return ticket && state.names->done >= ticket;
+}
+
+void dropper_wait_for_name(uint64_t ticket, tally_msec timeout_ms)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + timeout_ms;
+
+	do {
+		const uint32_t seen = state.names->futex;
+
+		if (dropper_has_expired(ticket))
+			return;
+		dropper_sleep(state.names, seen, timeout_ms * NS_PER_MS);
+	} while (tally_clock_mono_ms() < until_ms);
 }
 
 static bool dropper_is_running(void)
@@ -313,10 +396,7 @@ void dropper_wait(const struct caller *c, uint64_t ticket)
 			   !fuse_session_exited(state.se) &&
 			   tally_clock_mono_ms() < until;
 		if (may_wait)
-			(void)syscall(SYS_futex, &state.shared->futex,
-			    FUTEX_WAIT, seen,
-			    &(struct timespec){.tv_nsec = EXIT_POLL_NS}, NULL,
-			    0);
+			dropper_sleep(state.shared, seen, EXIT_POLL_NS);
 	}
 	state.waiters--;
 }

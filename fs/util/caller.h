@@ -80,6 +80,8 @@ struct caller {
 	bool has_attr;        /* the inode's attributes were just received */
 	bool fills_pages;     /* a read for the kernel's page cache */
 	bool is_getattr;
+	bool holds_directory; /* the kernel may have locked one for the call */
+	bool is_caught_up;    /* an open would need no barrier */
 	const struct handle *handle; /* that it names, or NULL */
 	unsigned view; /* of the inode that the request names (core/inode.h) */
 	unsigned rebinds; /* of the inode, when the call was authorized */

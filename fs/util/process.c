@@ -3,6 +3,7 @@
 
 #include "fs/util/process.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -12,7 +13,14 @@
 #include <unistd.h>
 
 /* Fields of /proc/PID/stat, as proc(5) numbers them. */
-enum { STAT_NAME = 2, STAT_PARENT = 4, STAT_STARTED = 22 };
+enum {
+	STAT_NAME = 2,
+	STAT_STATE = 3,
+	STAT_PARENT = 4,
+	STAT_USER_TICKS = 14,
+	STAT_SYSTEM_TICKS = 15,
+	STAT_STARTED = 22,
+};
 
 bool process_proc_is_ours()
 {
@@ -20,6 +28,16 @@ bool process_proc_is_ours()
 
 	return readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
 	       strtol(self, nullptr, 10) == getpid();
+}
+
+bool process_can_inspect_all()
+{
+	return process_get(1).id != 0;
+}
+
+bool process_exists(pid_t thread)
+{
+	return getsid(thread) >= 0 || errno != ESRCH;
 }
 
 pid_t process_session(pid_t thread)
@@ -32,7 +50,7 @@ pid_t process_session(pid_t thread)
 /* Read the start of a file in /proc/ID as a string, which may be empty. */
 static void read_text(pid_t id, const char *name, char *out, size_t size)
 {
-	char path[48];
+	char path[64];
 	ssize_t len;
 	int fd;
 
@@ -48,13 +66,18 @@ static void read_text(pid_t id, const char *name, char *out, size_t size)
 struct process process_get(pid_t thread)
 {
 	struct process p = {.id = thread};
-	char text[1024];
+	char name[32], text[1024];
 	const char *at;
 
-	read_text(thread, "stat", text, sizeof(text));
+	(void)snprintf(name, sizeof(name), "task/%d/stat", (int)thread);
+	read_text(thread, name, text, sizeof(text));
 	at = strrchr(text, ')'); /* the name may contain anything */
 	for (int field = STAT_NAME + 1; at && (at = strchr(at, ' ')); field++) {
 		at++;
+		if (field == STAT_STATE)
+			p.is_asleep = *at != 'R' && *at != 'D';
+		if (field == STAT_USER_TICKS || field == STAT_SYSTEM_TICKS)
+			p.ticks += strtoull(at, nullptr, 10);
 		if (field == STAT_PARENT)
 			p.parent = (pid_t)strtol(at, nullptr, 10);
 		if (field == STAT_STARTED) {

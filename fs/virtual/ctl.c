@@ -28,8 +28,7 @@
 #include "base/clock.h"
 #include "base/json_writer.h"
 #include "base/mem.h"
-#include "fs/core/attr_cache.h"
-#include "fs/core/invalidator.h"
+#include "fs/core/barrier.h"
 #include "fs/util/line.h"
 #include "fs/rpc/remote.h"
 
@@ -329,11 +328,9 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 		    s->op->ctl);
 	else
 		err = ctl_command_run(fs, c, s->op, line, &response);
-	if (!err) { /* make the change visible before write(2) returns */
-		(void)attr_cache_catch_up(fs, c, SPACE_KEYS);
-		invalidator_await_others(
-		    fs, SPACE_KEYS, remote_seen_revision(fs->remote));
-	}
+	if (!err) /* make the change visible before write(2) returns */
+		barrier_reach(
+		    fs, c, SPACE_KEYS, remote_seen_revision(fs->remote));
 	ctl_one_line(&response);
 	if (response.err || (err && (!response.len || *response.p != '{')))
 		ctl_put_error(c, err ? err : response.err, &response);

@@ -16,8 +16,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "client/client.h"
-#include "fs/core/handle.h"
-#include "fs/core/invalidator.h"
+#include "fs/core/barrier.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/virtual/virtual.h"
 #include "wire/api/resume.h"
@@ -182,8 +181,7 @@ static void enqueue(struct watch *w, const struct tally_buf *line)
 /* A key may announce a change in another namespace, such as a new blob. */
 static void await_caches(struct fs *fs, uint64_t revision)
 {
-	invalidator_await(fs->invalidators[SPACE_KEYS], revision);
-	invalidator_await_others(fs, SPACE_KEYS, revision);
+	barrier_reach(fs, &(struct caller){0}, SPACE_KEYS, revision);
 }
 
 static int process_line(struct watch *w)

@@ -21,6 +21,11 @@ bool tally_order_is_forced(void)
 	return false;
 }
 
+bool tally_old_kernel_is_forced(void)
+{
+	return false;
+}
+
 unsigned tally_batch_entries(unsigned usual)
 {
 	return usual;

@@ -23,6 +23,9 @@ bool tally_wait_is_forced(void);
 /* Report whether a client must try its URLs in the given order. */
 bool tally_order_is_forced(void);
 
+/* Report whether a mount must treat its kernel as one that expires no names. */
+bool tally_old_kernel_is_forced(void);
+
 /* Return the size of a batch, or the limit from which work is divided into
  * batches. A test build may lower both. */
 unsigned tally_batch_entries(unsigned usual);

@@ -49,6 +49,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_client_conf.py \
 	tests/fs/test_close_to_open.py \
 	tests/fs/test_coherence.py \
+	tests/fs/test_commands.py \
 	tests/fs/test_ctl_framing.py \
 	tests/fs/test_ctl_fuzz.py \
 	tests/fs/test_cut_off.py \
@@ -61,6 +62,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_file_locks.py \
 	tests/fs/test_key_users.py \
 	tests/fs/test_job_fence.py \
+	tests/fs/test_kernel_names.py \
 	tests/fs/test_library_locks.py \
 	tests/fs/test_lock_contract.py \
 	tests/fs/test_fsx.py \

@@ -34,9 +34,9 @@ def lookups(node):
 
 @pytest.mark.parametrize("command, limit", [
     ("echo $n >keys/app/k", 2),
-    ("cat keys/app/k", 0),
+    ("cat keys/app/k", 1),
     ('echo "app/k $((n - 1)) $n" >ctl/cas', 1),
-    ("flock keys/app/k true", 2),
+    ("flock keys/app/k true", 3),
     ("echo $n >>blobs/log", 6),  # two of them at the same time
 ], ids=["echo", "cat", "cas", "flock", "append"])
 def test_requests_of_a_command(mount, command, limit):

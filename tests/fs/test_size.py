@@ -24,12 +24,6 @@ def repeat(call, *arguments):
         call(*arguments)
 
 
-def find_dropper(mount):
-    """It is no child of the mount's processes, but has their command line."""
-    pids = run("pgrep", "-f", f"tallyfs .*{mount}( |$)").out.split()
-    return next(int(pid) for pid in pids if get(f"/proc/{pid}/comm") == b"page-dropper\n")
-
-
 @pytest.fixture
 def name(here, there, space):
     """A file of 1000 bytes."""
@@ -350,7 +344,7 @@ def test_a_lock_waits_for_a_slow_refresh_without_losing_its_lease(sandbox, there
         os.fsync(fd)
 
     mount = Mount(sandbox, there.node, "short-lease", "lease=2").start()
-    dropper = find_dropper(mount)
+    dropper = mount.dropper
     with opened(f"{there}/{name}.lock", os.O_CREAT) as lock, opened(f"{mount}/{name}", os.O_RDWR) as fd:
         fcntl.flock(lock, fcntl.LOCK_EX)
         waiter = fork(job, fd)

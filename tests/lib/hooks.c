@@ -30,6 +30,11 @@ bool tally_order_is_forced(void)
 	return getenv("TEST_TALLY_IN_ORDER") != NULL;
 }
 
+bool tally_old_kernel_is_forced(void)
+{
+	return getenv("TEST_OLD_KERNEL") != NULL;
+}
+
 unsigned tally_batch_entries(unsigned usual)
 {
 	const char *entries = getenv("TEST_BATCH_ENTRIES");

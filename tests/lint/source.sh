@@ -71,7 +71,7 @@ awk '
 # namespace, and does not identify a descriptor. The mount may only copy it into
 # a lock, which reports its owner. The supervisor knows its own processes.
 # The exceptions find the job of `tally lock`, and the signals, umask, session and
-# program of a caller (doc/dev/design/mount.md).
+# program of a caller, and follow its barriers and loans (doc/dev/design/mount.md).
 # shellcheck disable=SC2046 # file names contain no spaces
 awk '
 	/^[ \t]*(\/\*|\*( |\/|$))/ { next }
@@ -79,6 +79,8 @@ awk '
 	    $0 == "\treturn fuse_req_ctx(o->req)->pid;" { next }
 	FILENAME == "fs/fuse/ops_job.c" && /jobs_group_of\(ops_thread/ { next }
 	FILENAME ~ /^fs\/util\/(signals|process)\.c$/ || FILENAME == "fs/util/process.h" { next }
+	FILENAME ~ /^fs\/(core\/kernel_name\.[ch]|fuse\/ops_barrier\.c)$/ { next }
+	/const pid_t thread = ops_thread\(/ { next }
 	/^pid_t ops_thread\(|_Atomic pid_t session;/ { next }
 	FILENAME == "fs/util/signals.h" || FILENAME == "fs/fuse/ops.c" {
 		if (/signals_(are_harmless|get_umask)\(/) next

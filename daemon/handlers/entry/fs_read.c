@@ -7,6 +7,7 @@
 #include "daemon/api/past_read.h"
 #include "daemon/handlers/blob/blob.h"
 #include "daemon/handlers/history/compare.h"
+#include "daemon/handlers/stream/stream.h"
 
 enum {
 	LIST_MAX = 4096,            /* entries in a page */
@@ -24,6 +25,7 @@ int handle_fs_stat(struct request *r, const struct fs_stat_args *a)
 	int err = request_stat(r, &attr);
 
 	(void)a;
+	stream_report_preferred(r);
 	return err ? err : reply_attr(r, &attr);
 }
 

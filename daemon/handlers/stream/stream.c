@@ -220,6 +220,7 @@ static void put_progress(struct stream *s)
 				   (unsigned)PROGRESS_DEFAULT_MS)
 			     : PROGRESS_DEFAULT_MS;
 	s->is_progress_due = false;
+	s->reported = s->feed.sent;
 	s->sent_ms = tally_clock_mono_ms();
 	if (s->feed.sent >= s->awaited)
 		s->awaited = 0;
@@ -272,12 +273,39 @@ static bool is_same_client(const struct client *a, const struct client *b)
 	       !memcmp(&a->key, &b->key, sizeof(a->key));
 }
 
+static struct stream *find_own(struct request *r, uint64_t id)
+{
+	struct stream *s = find(streams_of(r), id);
+
+	return s && is_same_client(&s->request->client, &r->client) ? s : NULL;
+}
+
+/* Like any preference (RFC 7240), it is ignored unless it is understood. */
+void stream_report_preferred(struct request *r)
+{
+	struct tally_bytes feeds = http_req_header(r->http, "prefer");
+	uint64_t id;
+
+	if (!tally_bytes_eq(
+		tally_bytes_cut(&feeds, '='), tally_bytes_str("progress")))
+		return;
+	while (args_parse_u64(tally_bytes_cut(&feeds, '.'), 10, &id)) {
+		struct stream *s = find_own(r, id);
+
+		if (!s || s->reported >=
+			      apply_executed_revision(r->host->parts.apply))
+			continue;
+		s->awaited = feed_catch_up(&s->feed);
+		feed_schedule(&s->feed); /* r may have borrowed the store */
+	}
+}
+
 int handle_watch_progress(
     struct request *r, const struct watch_progress_args *a)
 {
-	struct stream *s = find(streams_of(r), a->feed);
+	struct stream *s = find_own(r, a->feed);
 
-	if (!s || !is_same_client(&s->request->client, &r->client))
+	if (!s)
 		return request_fail(r, TALLY_ENOTFOUND,
 		    "this client has no watch with that feed number on this node; open the watch again");
 	s->awaited = feed_catch_up(&s->feed);

@@ -42,6 +42,7 @@ struct stream {
 	struct list id_node;
 	struct list timer_node;
 	bool is_progress_due;
+	uint64_t reported; /* by the last progress line */
 	uint64_t
 	    awaited; /* a progress line is due at this revision; 0 = none */
 	struct ws *websocket;
@@ -58,6 +59,9 @@ int stream_begin(
 /* End the streams of r's tenant that have these ops,
  * and return their number. */
 uint64_t stream_end_all(struct request *r, const struct stream_ops *ops);
+/* Honor "Prefer: progress=FEED.FEED" in a read: have those of its client's
+ * watches report their progress that are behind r->view. */
+void stream_report_preferred(struct request *r);
 /* Append the line that tells the client why a JSON stream ends. */
 void stream_put_ended(struct stream *s, const char *reason);
 

@@ -171,6 +171,12 @@ class Mount:
     def worker(self):
         return wait_for(self.workers, f"a worker of {self!r}")[0]
 
+    @property
+    def dropper(self):
+        """It is no child of the mount's processes, but has their command line."""
+        pids = run("pgrep", "-f", f"tallyfs .*{self}( |$)").out.split()
+        return next(int(pid) for pid in pids if files.get(f"/proc/{pid}/comm") == b"page-dropper\n")
+
     def crash_worker(self):
         """Kill the worker, and wait for its replacement."""
         old = self.worker
