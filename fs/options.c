@@ -106,7 +106,7 @@ static const char options_help[] =
     "  -o keyfile=FILE       file that contains an API key\n"
     "  -o ca=FILE            CA certificate for an https:// source\n"
     "  -o nocto              open files without a request, for a distant host\n"
-    "  -o consistency=local  a command sees every earlier write (default)\n"
+    "  -o consistency=local  use the cache; a first open catches up (default)\n"
     "  -o consistency=linearizable\n"
     "                        always read the newest state; implies cache=none\n"
     "  -o cache=coherent     cache what the change feed covers (default)\n"

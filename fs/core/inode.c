@@ -287,6 +287,16 @@ size_t inode_count(struct inode_table *t)
 	return count;
 }
 
+uint64_t inode_unused_id(struct inode_table *t)
+{
+	uint64_t id;
+
+	table_lock(t);
+	id = t->next_id++;
+	table_unlock(t);
+	return id;
+}
+
 void inode_each(
     struct inode_table *t, void (*visit)(struct inode *n, void *arg), void *arg)
 {

@@ -258,6 +258,8 @@ void inode_table_restore(struct inode_table *t);
  * then addressed by name, and other entries become obsolete. */
 void inode_table_forget_numbers(struct inode_table *t);
 size_t inode_count(struct inode_table *t);
+/* Return a node ID that no inode has, or will get. */
+uint64_t inode_unused_id(struct inode_table *t);
 /* Call visit for every inode, without holding the table's lock. */
 void inode_each(struct inode_table *t,
     void (*visit)(struct inode *n, void *arg), void *arg);
@@ -347,8 +349,8 @@ bool inode_may_be_within(
 
 /* --- names that the kernel caches; see kernel_name.h */
 
-/* Gets a name and the node ID of its directory, with the table locked. */
-typedef void inode_loan_fn(uint64_t dir, const char *name, void *arg);
+/* Is called with the table locked, while n still has the name that is lent. */
+typedef void inode_loan_fn(const struct inode *n, void *arg);
 /* Have fn called whenever an inode loses a name that is lent. */
 void inode_table_on_recall(struct inode_table *t, inode_loan_fn *fn, void *arg);
 /* Record a loan. Returns false if n lacks this name, or it is contended. */

@@ -29,7 +29,7 @@ static void end_loan(struct inode *n)
 static void recall(struct inode_table *t, struct inode *n)
 {
 	if (n->loan.is_lent)
-		t->recall(n->parent->id, n->name, t->recall_arg);
+		t->recall(n, t->recall_arg);
 	end_loan(n);
 }
 
@@ -298,6 +298,12 @@ static bool is_misnamed(const struct inode *n)
 	return false;
 }
 
+/* Return the earliest time at which a call in progress can have begun. */
+static tally_nsec oldest_call_ns()
+{
+	return tally_clock_mono_ns() - (tally_nsec)NEXT_REQUEST_MS * NS_PER_MS;
+}
+
 static void refuse(struct inode_table *t, struct inode *n)
 {
 	/* The call may have used this name, and will then look it up again. */
@@ -305,7 +311,8 @@ static void refuse(struct inode_table *t, struct inode *n)
 		*n->extra_contended_ms =
 		    tally_clock_mono_ms() + NEXT_REQUEST_MS;
 	for (; n && !n->row; n = n->parent) {
-		if (n->is_detached || n->kind != TALLY_KIND_DIR)
+		if (n->is_detached || n->kind != TALLY_KIND_DIR ||
+		    n->doubted_ns > oldest_call_ns())
 			inode_contend(t, n->name);
 		if (n->is_detached && n->lookup == LOOKUP_CACHED) {
 			n->lookup = LOOKUP_REFUSED;
@@ -529,7 +536,7 @@ void inode_visit_loan(
 {
 	table_lock(t);
 	if (n->loan.is_lent)
-		fn(n->parent->id, n->name, arg);
+		fn(n, arg);
 	table_unlock(t);
 }
 
@@ -561,8 +568,7 @@ void inode_doubt_name(struct inode_table *t, struct inode *n)
 bool inode_was_doubted(struct inode_table *t, const struct inode *n,
     tally_nsec since_ns, bool checks_modes)
 {
-	const tally_nsec oldest_ns =
-	    tally_clock_mono_ns() - (tally_nsec)NEXT_REQUEST_MS * NS_PER_MS;
+	const tally_nsec oldest_ns = oldest_call_ns();
 	bool was_doubted = false;
 
 	since_ns = MAX(since_ns, oldest_ns);

@@ -26,9 +26,10 @@ constexpr tally_msec ROUNDING_MS = 20;   /* the kernel adds up to two ticks */
 constexpr tally_msec UNLENT_MS = 1000;
 /* After this, even a borrower that is stuck counts as done. */
 constexpr tally_msec BORROW_MAX_MS = 10000;
-/* Processor time, in clock ticks, that is certain to complete a lookup. One
- * tick may be due to rounding, in both user and system time. */
-constexpr uint64_t BORROW_TICKS = 3;
+/* Processor time that is certain to complete a lookup. */
+constexpr uint64_t BORROW_RUN_NS = 2000000;
+/* A gate that is closed for longer may be blocking the dropper. */
+constexpr tally_msec GATE_MS = 10;
 constexpr tally_msec POLL_MS = 2;
 constexpr unsigned SLOT_BITS = 10;
 constexpr size_t SLOTS = 1 << SLOT_BITS;
@@ -38,6 +39,7 @@ struct ledger {
 	tally_msec until_ms;   /* when those without a borrower have run out */
 	tally_msec changed_ms; /* when this mount last changed a name */
 	unsigned borrowers;
+	unsigned listers; /* those of them whose request is a listing */
 	unsigned recalls; /* of its loans */
 	_Atomic unsigned closed_gates;
 };
@@ -46,8 +48,9 @@ struct borrower {
 	_Atomic pid_t thread; /* 0 = the slot is free */
 	uint64_t request;     /* whose reply lends */
 	struct ledger *ledger;
+	unsigned *count;       /* its ledger's listers, or one of the lookups */
 	tally_msec replied_ms; /* 0 = the reply is not sent yet */
-	uint64_t enough_ticks; /* 0 = it has not been inspected yet */
+	uint64_t enough_ns;    /* 0 = it has not been inspected yet */
 };
 
 struct recall {
@@ -55,9 +58,10 @@ struct recall {
 	uint64_t number;
 	uint64_t dir; /* the node ID */
 	char *name;
-	struct ledger *lender; /* that of dir, unless the name was renamed */
-	uint64_t ticket;       /* of the dropper; 0 = HELD */
-	bool is_outdated;      /* the name may be wrong */
+	const unsigned *lookups; /* of its inode */
+	struct ledger *lender;   /* that of dir, unless the name was renamed */
+	uint64_t ticket;         /* of the dropper; 0 = HELD */
+	bool is_outdated;        /* the name may be wrong */
 	bool has_closed_gate;
 };
 
@@ -75,6 +79,7 @@ struct kernel_names {
 	uint64_t last_number;
 	struct ledger ledgers[SLOTS];
 	struct borrower borrowers[SLOTS];
+	unsigned lookups[SLOTS]; /* borrowers, by the inode that they found */
 };
 
 static void lock(struct kernel_names *k)
@@ -87,16 +92,14 @@ static void unlock(struct kernel_names *k)
 	(void)pthread_mutex_unlock(&k->lock);
 }
 
-static struct ledger *ledger_of(struct kernel_names *k, uint64_t dir)
+static size_t slot_of(uint64_t id)
 {
-	const uint64_t hash = dir * UINT64_C(0x9E3779B97F4A7C15);
-
-	return &k->ledgers[hash >> (64 - SLOT_BITS)];
+	return id * UINT64_C(0x9E3779B97F4A7C15) >> (64 - SLOT_BITS);
 }
 
-static bool has_loans(const struct ledger *l)
+static struct ledger *ledger_of(struct kernel_names *k, uint64_t dir)
 {
-	return l->borrowers || tally_clock_mono_ms() <= l->until_ms;
+	return &k->ledgers[slot_of(dir)];
 }
 
 /* Record that a loan may have begun as late as start_ms. */
@@ -121,6 +124,7 @@ static void dismiss(struct kernel_names *k, struct borrower *b)
 		applied_ms = MIN(applied_ms, b->replied_ms + BORROW_MAX_MS);
 	extend(k, b->ledger, applied_ms);
 	b->ledger->borrowers--;
+	--*b->count;
 	b->thread = 0;
 }
 
@@ -134,7 +138,8 @@ static bool is_leftover(const struct borrower *b)
 }
 
 /* Make thread a borrower in l's directories. Returns false if it may not be. */
-static bool borrow(struct kernel_names *k, pid_t thread, struct ledger *l)
+static bool borrow(
+    struct kernel_names *k, pid_t thread, struct ledger *l, unsigned *count)
 {
 	struct borrower *b = borrower_of(k, thread);
 
@@ -149,9 +154,11 @@ static bool borrow(struct kernel_names *k, pid_t thread, struct ledger *l)
 	b->request = supervisor_request();
 	b->ledger = l;
 	b->replied_ms = 0;
-	b->enough_ticks = 0;
+	b->count = count;
+	b->enough_ns = 0;
 	b->thread = thread;
 	l->borrowers++;
+	++*count;
 	return true;
 }
 
@@ -187,28 +194,31 @@ static void inspect(struct kernel_names *k, struct borrower *b)
 {
 	const pid_t thread = b->thread;
 	const uint64_t request = b->request;
-	struct process p;
+	uint64_t run_ns;
+	bool is_runnable;
 
 	unlock(k);
-	p = process_get(thread);
+	is_runnable = process_get(thread).is_runnable;
+	run_ns = process_run_ns(thread);
 	lock(k);
 	if (b->thread != thread || b->request != request)
 		return;
-	if (!b->enough_ticks)
-		b->enough_ticks = p.ticks + BORROW_TICKS;
-	if (p.is_asleep || p.ticks >= b->enough_ticks || is_leftover(b))
+	if (!b->enough_ns)
+		b->enough_ns = run_ns + BORROW_RUN_NS;
+	if (!is_runnable || run_ns >= b->enough_ns || is_leftover(b))
 		dismiss(k, b);
 }
 
 /* --- loans */
 
-/* While a file is overwritten, lookups may have to return another view. */
-static bool has_writer(struct inode *n)
+/* While a file is overwritten, lookups may have to return another view. While
+ * its pages are read, a borrower can sleep before it has applied the reply. */
+static bool is_in_use(struct inode *n)
 {
 	bool found = n->claimed_views != 0;
 
 	inode_lock(n);
-	found |= handle_find_writer(n) != nullptr;
+	found |= handle_find_writer(n) || (n->opens && n->kernel.paged_views);
 	inode_unlock(n);
 	return found;
 }
@@ -232,21 +242,24 @@ static tally_msec choose_period(
 }
 
 unsigned kernel_name_lend(struct kernel_names *k, pid_t thread,
-    struct inode *dir, const char *name, struct inode *n, unsigned attr_ms)
+    struct inode *dir, const char *name, struct inode *n, unsigned attr_ms,
+    bool is_listed)
 {
 	const tally_msec ms = choose_period(k, n, attr_ms);
+	struct ledger *l = ledger_of(k, dir->id);
 	struct tally_attr unused;
 	bool is_borrower;
 
 	if (ms <= 0 || !thread)
 		return 0;
 	lock(k);
-	is_borrower = borrow(k, thread, ledger_of(k, dir->id));
+	is_borrower = borrow(k, thread, l,
+	    is_listed ? &l->listers : &k->lookups[slot_of(n->id)]);
 	unlock(k);
 	if (!is_borrower || !inode_lend_name(k->fs->inodes, n, dir, name))
 		return 0;
 	/* In this order, either a change sees the loan or we see the change. */
-	if (!attr_cache_get(k->fs, n, &unused) || has_writer(n))
+	if (!attr_cache_get(k->fs, n, &unused) || is_in_use(n))
 		return 0;
 	return (unsigned)ms;
 }
@@ -259,17 +272,20 @@ static struct recall *recall_of(struct list *link)
 }
 
 static void begin_recall(
-    struct kernel_names *k, uint64_t dir, const char *name, bool is_outdated)
+    struct kernel_names *k, const struct inode *n, bool is_outdated)
 {
-	struct ledger *l = ledger_of(k, dir);
+	struct ledger *l = ledger_of(k, n->parent->id);
 	struct recall *r;
+	bool is_lent;
 
 	lock(k);
-	if (has_loans(l) && !k->is_stopping) {
+	is_lent = l->borrowers || tally_clock_mono_ms() <= l->until_ms;
+	if (is_lent && !k->is_stopping) {
 		r = tally_new(struct recall);
 		*r = (struct recall){.number = ++k->last_number,
-		    .dir = dir,
-		    .name = tally_strdup(name),
+		    .dir = n->parent->id,
+		    .name = tally_strdup(n->name),
+		    .lookups = &k->lookups[slot_of(n->id)],
 		    .lender = l,
 		    .is_outdated = is_outdated};
 		l->recalls++;
@@ -279,14 +295,14 @@ static void begin_recall(
 	unlock(k);
 }
 
-static void on_outdated(uint64_t dir, const char *name, void *k)
+static void on_outdated(const struct inode *n, void *k)
 {
-	begin_recall(k, dir, name, true);
+	begin_recall(k, n, true);
 }
 
-static void on_expired(uint64_t dir, const char *name, void *k)
+static void on_expired(const struct inode *n, void *k)
 {
-	begin_recall(k, dir, name, false);
+	begin_recall(k, n, false);
 }
 
 static void open_gate(struct kernel_names *k, struct recall *r)
@@ -305,6 +321,12 @@ static void end_recall(struct kernel_names *k, struct recall *r)
 	free(r);
 }
 
+static bool has_run_out(const struct recall *r)
+{
+	return !*r->lookups && !r->lender->listers &&
+	       tally_clock_mono_ms() > r->lender->until_ms;
+}
+
 /* End or send each recall that is ready. Returns the last ticket that the
  * dropper has yet to serve, or 0. */
 static uint64_t advance_recalls(struct kernel_names *k)
@@ -316,11 +338,11 @@ static uint64_t advance_recalls(struct kernel_names *k)
 	{
 		struct recall *r = recall_of(p);
 
-		if (!has_loans(r->lender) || dropper_has_expired(r->ticket)) {
+		if (has_run_out(r) || dropper_has_expired(r->ticket)) {
 			end_recall(k, r);
 			continue;
 		}
-		if (!r->ticket && !r->lender->borrowers && can_send) {
+		if (!r->ticket && !*r->lookups && can_send) {
 			r->ticket = dropper_send_name(r->dir, r->name);
 			can_send = r->ticket != 0;
 		}
@@ -332,7 +354,7 @@ static uint64_t advance_recalls(struct kernel_names *k)
 static void inspect_borrowers(struct kernel_names *k)
 {
 	for (struct borrower *b = k->borrowers; b < k->borrowers + SLOTS; b++) {
-		if (b->thread && b->replied_ms && b->ledger->recalls)
+		if (b->thread && b->replied_ms)
 			inspect(k, b);
 	}
 }
@@ -345,7 +367,8 @@ static void *recaller_main(void *arg)
 	while (!k->is_stopping) {
 		uint64_t ticket;
 
-		inspect_borrowers(k);
+		if (!list_empty(&k->recalls))
+			inspect_borrowers(k);
 		ticket = advance_recalls(k);
 		if (ticket) {
 			unlock(k);
@@ -362,12 +385,6 @@ static void *recaller_main(void *arg)
 }
 
 /* --- barriers */
-
-static void wait_for_recall(struct kernel_names *k)
-{
-	channel_pass_turn();
-	(void)pthread_cond_wait(&k->ended, &k->lock);
-}
 
 static void close_gates(struct kernel_names *k)
 {
@@ -403,13 +420,16 @@ void kernel_name_settle(struct kernel_names *k, const struct caller *c)
 	if (c->holds_directory)
 		close_gates(k);
 	while (!c->holds_directory && !list_empty(&k->recalls) &&
-	       recall_of(k->recalls.next)->number <= last)
-		wait_for_recall(k);
+	       recall_of(k->recalls.next)->number <= last) {
+		channel_pass_turn();
+		(void)pthread_cond_wait(&k->ended, &k->lock);
+	}
 	unlock(k);
 }
 
-/* Return true if a recall up to this number keeps dir's gate closed. */
-static bool has_closed_gate(
+/* Return a recall up to this number that keeps dir's gate closed, or nullptr.
+ */
+static const struct recall *find_gate(
     struct kernel_names *k, const struct inode *dir, uint64_t last)
 {
 	list_each(p, &k->recalls)
@@ -417,9 +437,9 @@ static bool has_closed_gate(
 		const struct recall *r = recall_of(p);
 
 		if (r->has_closed_gate && r->dir == dir->id)
-			return r->number <= last;
+			return r->number <= last ? r : nullptr;
 	}
-	return false;
+	return nullptr;
 }
 
 bool kernel_name_is_gated(struct kernel_names *k, const struct inode *dir)
@@ -427,17 +447,24 @@ bool kernel_name_is_gated(struct kernel_names *k, const struct inode *dir)
 	return ledger_of(k, dir->id)->closed_gates != 0;
 }
 
-void kernel_name_pass_gate(struct kernel_names *k, const struct inode *dir)
+bool kernel_name_pass_gate(
+    struct kernel_names *k, const struct inode *dir, bool may_give_up)
 {
+	const struct recall *r;
 	uint64_t last;
 
 	if (!kernel_name_is_gated(k, dir))
-		return;
+		return true;
 	lock(k);
 	last = k->last_number;
-	while (has_closed_gate(k, dir, last))
-		wait_for_recall(k);
+	for (bool is_stuck = false; (r = find_gate(k, dir, last));) {
+		/* fstat(2) could not start again. */
+		if (is_stuck && r->ticket && may_give_up && !dir->opens)
+			break;
+		is_stuck = !tally_cond_wait_ms(&k->ended, &k->lock, GATE_MS);
+	}
 	unlock(k);
+	return !r;
 }
 
 /* --- this mount's own changes */

@@ -8,14 +8,19 @@
  *
  * The kernel applies a reply only when the calling thread, its *borrower*, runs
  * again, and for a name that it knows, it holds no lock meanwhile. The reply
- * could therefore undo a recall. So a recall waits until the borrowers in its
- * directory have sent another request, ended, slept or run for a while.
+ * could therefore undo a recall. So a recall waits until the borrowers of its
+ * name have sent another request, ended, slept or run for a while.
  *
  * A recall needs the directory's lock. The dropper takes that risk, and a
  * barrier waits for it, unless its own caller holds such a lock, as mkdir(2)
  * does. That barrier closes the directory's *gate* instead: it takes back the
  * attributes, which needs no lock. The kernel checks the mode before it uses
  * any name in a directory, so it sends a GETATTR, and that request waits.
+ *
+ * A second writer can reach a closed gate with the lock that the dropper needs.
+ * A GETATTR that is stuck is therefore refused, and the kernel releases the
+ * lock and starts the call again. That is not possible while the directory is
+ * open, so such a call waits for the loan to run out.
  *
  *   HELD ---- no borrower is left ----> SENT ---- the dropper is done ----> end
  *
@@ -26,10 +31,8 @@
  * Invariants:
  *
  * 1. Nothing is lent in a directory while it has a recall, so each one ends.
- * 2. A second writer may reach a closed gate with the lock that the dropper
- *    needs, and must then wait for the loan to run out. To keep that rare,
- *    nothing is lent in a directory that this mount is changing, and the
- *    mount's own changes close no gates.
+ * 2. So that writers rarely meet a gate, nothing is lent in a directory that
+ *    this mount is changing, and the mount's own changes close none.
  * 3. The lock of this module is taken after that of the inode table.
  *
  * All functions are thread-safe.
@@ -54,9 +57,11 @@ void kernel_names_restore(struct kernel_names *k);
 /* --- loans; thread is the calling one, or 0 if it has no ID */
 
 /* Record a loan, for a reply that gives n this name and lends its attributes
- * for attr_ms. Returns the milliseconds of the loan, which may be 0. */
+ * for attr_ms. is_listed says that it is a listing, which the kernel applies
+ * with dir locked. Returns the milliseconds of the loan, which may be 0. */
 unsigned kernel_name_lend(struct kernel_names *k, pid_t thread,
-    struct inode *dir, const char *name, struct inode *n, unsigned attr_ms);
+    struct inode *dir, const char *name, struct inode *n, unsigned attr_ms,
+    bool is_listed);
 /* Record that the reply to a request that may have lent names is sent. */
 void kernel_name_replied(struct kernel_names *k, pid_t thread);
 /* Record that a thread has sent another request. */
@@ -70,8 +75,10 @@ bool kernel_name_is_settled(struct kernel_names *k);
 void kernel_name_settle(struct kernel_names *k, const struct caller *c);
 /* Return true if dir's gate is closed, so its attributes must not be lent. */
 bool kernel_name_is_gated(struct kernel_names *k, const struct inode *dir);
-/* Wait until it is open. */
-void kernel_name_pass_gate(struct kernel_names *k, const struct inode *dir);
+/* Wait until it is open. With may_give_up, returns false if the request is to
+ * be refused instead. */
+bool kernel_name_pass_gate(
+    struct kernel_names *k, const struct inode *dir, bool may_give_up);
 
 /* --- this mount's own changes */
 

@@ -219,8 +219,10 @@ void ops_load_groups(struct ops_call *o)
 int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 {
 	*out = o->inodes[o->inodes[0] != NULL] = inode_get(o->fs->inodes, id);
-	if (!*out)
+	if (!*out) {
+		ops_barrier_refused(o);
 		return TALLY_ESTALE;
+	}
 	o->c.view = inode_view(id);
 	if (!holds_values((*out)->space) || (o->open_rights & W_OK))
 		channel_pass_turn();

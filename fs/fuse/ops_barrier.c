@@ -17,6 +17,7 @@
 
 #include "fs/fuse/ops_priv.h"
 
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "fs/core/attr_cache.h"
@@ -25,14 +26,16 @@
 #include "fs/core/kernel_attr.h"
 #include "fs/core/kernel_name.h"
 
-constexpr tally_nsec RECENT_MS = 100;
+constexpr tally_msec RECENT_MS = 100;
+constexpr tally_msec RETRY_MS = 1000; /* from a refusal to the last request */
+constexpr tally_msec TRY_MS = 300;    /* for a barrier that may be omitted */
 constexpr size_t THREADS = 1024; /* slots; a collision only costs a barrier */
 
 /* What is known of a calling thread. A time is 0 if it is not. */
 static struct passage {
 	pid_t thread;
-	tally_nsec barrier_ns;  /* when its last barrier ended */
-	tally_nsec resolved_ns; /* its present path was resolved after this */
+	tally_nsec barrier_ns; /* when its last barrier ended */
+	tally_nsec refused_ns; /* when it was last given ESTALE */
 } passages[THREADS];
 static pthread_mutex_t passages_lock = PTHREAD_MUTEX_INITIALIZER;
 
@@ -47,11 +50,9 @@ static struct passage get_passage(const struct ops_call *o)
 	return thread && p.thread == thread ? p : (struct passage){};
 }
 
-static void set_passage(const struct ops_call *o, tally_nsec barrier_ns)
+static void set_passage(const struct ops_call *o, struct passage p)
 {
-	const struct passage p = {
-	    ops_thread(o), barrier_ns, tally_clock_mono_ns()};
-
+	p.thread = ops_thread(o);
 	(void)pthread_mutex_lock(&passages_lock);
 	passages[(size_t)p.thread % THREADS] = p;
 	(void)pthread_mutex_unlock(&passages_lock);
@@ -59,12 +60,23 @@ static void set_passage(const struct ops_call *o, tally_nsec barrier_ns)
 
 static void record_passage(const struct ops_call *o)
 {
-	set_passage(o, tally_clock_mono_ns());
+	struct passage p = get_passage(o);
+
+	p.barrier_ns = tally_clock_mono_ns();
+	set_passage(o, p);
 }
 
 void ops_barrier_refused(const struct ops_call *o)
 {
-	set_passage(o, get_passage(o).barrier_ns);
+	struct passage p = get_passage(o);
+
+	p.refused_ns = tally_clock_mono_ns();
+	set_passage(o, p);
+}
+
+static bool was_refused_within(const struct ops_call *o, tally_msec ms)
+{
+	return o->began_ns - get_passage(o).refused_ns < ms * NS_PER_MS;
 }
 
 bool ops_is_caught_up(const struct ops_call *o)
@@ -89,26 +101,35 @@ static int catch_up(struct ops_call *o)
 	return err;
 }
 
-/* The same, but give up at once in an outage. Returns true on success. */
+static bool on_is_overdue(void *until_ms)
+{
+	return tally_clock_mono_ms() > *(tally_msec *)until_ms;
+}
+
+/* The same, but give up quickly in an outage. Returns true on success. */
 static bool try_catch_up(struct ops_call *o)
 {
-	struct caller quick = o->c;
+	tally_msec until_ms = tally_clock_mono_ms() + TRY_MS;
+	struct caller quick = {
+	    .no_wait = true, .interrupted = on_is_overdue, .arg = &until_ms};
 
 	if (invalidator_have_reached(o->fs, UINT64_MAX))
 		return true;
-	quick.no_wait = true;
 	return remote_is_prompt(o->fs->remote) &&
 	       !invalidator_sync(o->fs, &quick);
 }
 
 /* Return true if the kernel may have used an outdated name or mode on its way
- * to n. */
-static bool has_outdated_path(const struct ops_call *o, const struct inode *n)
+ * to n, which it began no earlier than since_ns. */
+static bool has_outdated_path(
+    const struct ops_call *o, const struct inode *n, tally_nsec since_ns)
 {
-	/* Without an ID, the second attempt would be refused as well. */
-	const tally_nsec since_ns =
-	    ops_thread(o) ? get_passage(o).resolved_ns : o->began_ns;
+	const struct passage p = get_passage(o);
 
+	since_ns = MAX(since_ns, MAX(p.barrier_ns, p.refused_ns));
+	/* Without an ID, the second attempt would be refused as well. */
+	if (!ops_thread(o))
+		since_ns = o->began_ns;
 	return inode_was_doubted(o->fs->inodes, n, since_ns, o->c.uid != 0);
 }
 
@@ -151,7 +172,10 @@ int ops_barrier_open(struct ops_call *o)
 		return TALLY_ENOQUORUM;
 	if (err)
 		return err;
-	return finish(o, has_outdated_path(o, n) || ops_is_misnamed(o));
+	/* This may be the kernel's second and last attempt. */
+	if (was_refused_within(o, RECENT_MS))
+		return finish(o, false);
+	return finish(o, has_outdated_path(o, n, 0) || ops_is_misnamed(o));
 }
 
 /* Otherwise a program that opens blobs over a slow link would pay for a barrier
@@ -178,16 +202,24 @@ int ops_barrier_list(struct ops_call *o, struct inode *dir)
 	return err ? err : finish(o, false);
 }
 
-/* Return true if the daemon has an entry at an address. */
-static bool is_stored(struct ops_call *o, const struct remote_at *at)
+/* If the daemon has an entry at an address, describe a stand-in for it. ESTALE
+ * would be simpler, but mkdir(2) does not start again after its lookup. It now
+ * fails with EEXIST, and any request about the stand-in gets ESTALE. */
+static int make_stand_in(struct ops_call *o, const struct remote_at *at,
+    struct fuse_entry_param *out)
 {
 	struct caller probe = o->c;
-	struct tally_attr unused;
+	struct tally_attr attr;
 
-	return !remote_stat(o->fs->remote, &probe, at, &unused);
+	if (remote_stat(o->fs->remote, &probe, at, &attr))
+		return TALLY_ENOTFOUND;
+	*out = (struct fuse_entry_param){.ino = inode_unused_id(o->fs->inodes)};
+	attr_to_stat(o->fs, &attr, &out->attr);
+	return 0;
 }
 
-int ops_barrier_missing(struct ops_call *o, struct inode *dir, const char *name)
+int ops_barrier_missing(struct ops_call *o, struct inode *dir, const char *name,
+    struct fuse_entry_param *out)
 {
 	struct remote_at at;
 	int err;
@@ -199,43 +231,59 @@ int ops_barrier_missing(struct ops_call *o, struct inode *dir, const char *name)
 	err = catch_up(o);
 	if (err)
 		return err;
-	/* mkdir(2) would not start again, so refuse only for a good reason. */
-	if (has_outdated_path(o, dir)) {
-		if (is_stored(o, &at))
-			return finish(o, true);
-	} else if (kernel_name_is_settled(o->fs->names)) {
-		/* Closing a gate would block a creation that follows. */
+	/* After an older move, dir is probably the working directory. */
+	if (has_outdated_path(o, dir, o->began_ns - RECENT_MS * NS_PER_MS))
+		return make_stand_in(o, &at, out);
+	/* Closing a gate would block a creation that follows. */
+	if (kernel_name_is_settled(o->fs->names))
 		record_passage(o);
-	}
 	return TALLY_ENOTFOUND;
 }
 
 /* Return true if the kernel may deny the caller an open by n's cached mode. */
 static bool may_deny(struct ops_call *o, struct inode *n)
 {
-	const unsigned wanted =
-	    R_OK | W_OK | (n->kind == TALLY_KIND_DIR ? X_OK : 0);
+	unsigned wanted = R_OK | W_OK;
 	struct tally_attr attr;
 
-	if (o->c.uid == 0 || n->space == SPACE_VIRTUAL)
+	if (n->space == SPACE_VIRTUAL || !attr_cache_get(o->fs, n, &attr))
 		return false;
-	return attr_cache_get(o->fs, n, &attr) &&
-	       wanted & ~ops_rights(o, &attr);
+	/* Few files are programs, so wait for the kernel to ask again. */
+	inode_lock(n);
+	if (n->kind == TALLY_KIND_DIR || n->kernel.is_lent)
+		wanted |= X_OK;
+	inode_unlock(n);
+	if (o->c.uid != 0)
+		return wanted & ~ops_rights(o, &attr);
+	return n->kind == TALLY_KIND_FILE && wanted & X_OK &&
+	       !(attr.mode & (S_IXUSR | S_IXGRP | S_IXOTH));
 }
 
 /* Before it denies access by a cached mode, the kernel requests that again. A
  * new mode would be no use in the reply, which its own recall cancels. */
-int ops_barrier_denial(struct ops_call *o, struct inode *n)
+static int check_denial(struct ops_call *o, struct inode *n)
 {
 	/* The call may be fstat(2), which the kernel does not repeat. */
-	if (n->opens || ops_is_caught_up(o) || !may_deny(o, n))
+	if (n->opens || was_refused_within(o, RECENT_MS))
 		return 0;
-	if (!try_catch_up(o))
+	if (ops_is_caught_up(o) || !may_deny(o, n) || !try_catch_up(o))
 		return 0;
 	if (n->chmod_ns < o->began_ns &&
 	    !inode_was_doubted(o->fs->inodes, n, o->began_ns, false))
 		return 0;
 	return ops_refuse(o);
+}
+
+int ops_barrier_getattr(struct ops_call *o, struct inode *n)
+{
+	const bool is_first = !was_refused_within(o, RETRY_MS);
+
+	if (kernel_name_pass_gate(o->fs->names, n, is_first && ops_thread(o)))
+		return check_denial(o, n);
+	if (!ops_is_caught_up(o))
+		(void)try_catch_up(o);
+	ops_barrier_refused(o);
+	return TALLY_ESTALE;
 }
 
 /* The creation itself is known already, so do not wait for its event. */

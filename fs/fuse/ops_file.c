@@ -662,7 +662,7 @@ static void add_attr(const struct listing *l, const struct dir_entry *d,
 
 	l->o->c.has_attr = true;
 	if (n && !n->opens && !ops_entry(l->o, n, &e)) {
-		ops_lend_name(l->o, l->dir, d->name, n, &e);
+		ops_lend_name(l->o, l->dir, d->name, n, true, &e);
 		*out = e;
 	}
 	inode_put(l->o->fs->inodes, n);

@@ -57,10 +57,10 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 }
 
 void ops_lend_name(struct ops_call *o, struct inode *dir, const char *name,
-    struct inode *n, struct fuse_entry_param *e)
+    struct inode *n, bool is_listed, struct fuse_entry_param *e)
 {
 	const unsigned ms = kernel_name_lend(o->fs->names, ops_thread(o), dir,
-	    name, n, (unsigned)(e->attr_timeout * MS_PER_S));
+	    name, n, (unsigned)(e->attr_timeout * MS_PER_S), is_listed);
 
 	if (ms)
 		e->entry_timeout = seconds(ms);
@@ -79,7 +79,7 @@ static void reply_entry(struct ops_call *o, struct inode *n, const char *what,
 	if (!err)
 		err = ops_entry(o, n, &e);
 	if (!err && !what)
-		ops_lend_name(o, o->inodes[0], name, n, &e);
+		ops_lend_name(o, o->inodes[0], name, n, false, &e);
 	inode_put(o->fs->inodes, n);
 	if (err) {
 		ops_done(o, what, name, err);
@@ -88,6 +88,20 @@ static void reply_entry(struct ops_call *o, struct inode *n, const char *what,
 	if (fuse_reply_entry(o->req, &e) == -ENOENT)
 		inode_forget(o->fs->inodes, e.ino, 1);
 	kernel_name_replied(o->fs->names, thread);
+	ops_end(o);
+}
+
+static void reply_missing(
+    struct ops_call *o, struct inode *dir, const char *name)
+{
+	struct fuse_entry_param e;
+	const int err = ops_barrier_missing(o, dir, name, &e);
+
+	if (err) {
+		ops_done(o, NULL, name, err);
+		return;
+	}
+	(void)fuse_reply_entry(o->req, &e);
 	ops_end(o);
 }
 
@@ -109,8 +123,10 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		err = dir->ops->lookup(o.fs, &o.c, dir, name, &n);
 	o.c.by_number = true; /* as lookups always are */
 	(void)ops_must_repeat(&o, &err);
-	if (err == TALLY_ENOTFOUND)
-		err = ops_barrier_missing(&o, dir, name);
+	if (err == TALLY_ENOTFOUND) {
+		reply_missing(&o, dir, name);
+		return;
+	}
 	if (err == TALLY_ESTALE)
 		inode_contend(o.fs->inodes, name);
 	if (!err && n->ops->choose_view)
@@ -332,10 +348,8 @@ static void ops_getattr(
 	ops_begin(&o, req);
 	o.c.handle = fi ? supervisor_object(fi->fh) : NULL;
 	err = ops_inode(&o, id, &n);
-	if (!err) {
-		kernel_name_pass_gate(o.fs->names, n);
-		err = ops_barrier_denial(&o, n);
-	}
+	if (!err)
+		err = ops_barrier_getattr(&o, n);
 	if (!err)
 		err = ops_run_on(&o, n, OPS_BY_HANDLE, do_getattr, &s);
 	/* A working directory or O_PATH descriptor outlives its entry. */

@@ -20,8 +20,8 @@
  * Invariants:
  *
  * 1. Calls on a descriptor are never repeated, so a request that could be one,
- *    such as GETATTR, is not refused. ops_barrier_denial() is the exception,
- *    for an inode that is not open and whose mode has just changed.
+ *    such as GETATTR, is not refused. ops_barrier_getattr() makes rare
+ *    exceptions, for inodes that are not open.
  * 2. An open never rebinds. The kernel's permission check sends a GETATTR
  *    before it, whose reply carries the size of the new content.
  * 3. An inode is not rebound while a confirmed lookup reserves it.

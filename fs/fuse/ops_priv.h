@@ -129,7 +129,7 @@ int ops_entry(struct ops_call *o, struct inode *n,
 /* Let the kernel cache the name in such an entry, if that is safe. The reply
  * must be followed by kernel_name_replied(). */
 void ops_lend_name(struct ops_call *o, struct inode *dir, const char *name,
-    struct inode *n, struct fuse_entry_param *e);
+    struct inode *n, bool is_listed, struct fuse_entry_param *e);
 
 /* Write through h, with the checks and the fence of a WRITE request. */
 int ops_write_file(struct ops_call *o, struct handle *h,
@@ -157,13 +157,13 @@ int ops_barrier_open(struct ops_call *o) TALLY_MUST_CHECK;
 void ops_barrier_renew(struct ops_call *o);
 /* Before the first part of a listing. */
 int ops_barrier_list(struct ops_call *o, struct inode *dir) TALLY_MUST_CHECK;
-/* After a lookup has not found name in dir. Returns TALLY_ENOTFOUND, unless the
- * kernel must resolve the path again or the barrier fails. */
-int ops_barrier_missing(
-    struct ops_call *o, struct inode *dir, const char *name) TALLY_MUST_CHECK;
-/* Before a GETATTR, by which the kernel may deny an open. Returns TALLY_ESTALE
+/* After a lookup has not found name in dir. Returns TALLY_ENOTFOUND, the error
+ * of the barrier, or 0 and an entry that leads the kernel to start again. */
+int ops_barrier_missing(struct ops_call *o, struct inode *dir, const char *name,
+    struct fuse_entry_param *out) TALLY_MUST_CHECK;
+/* Before a GETATTR, by which the kernel may check a mode. Returns TALLY_ESTALE
  * if it must resolve the path again. */
-int ops_barrier_denial(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
+int ops_barrier_getattr(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
 /* Record that the kernel will do that, and that it will not do so twice. */
 void ops_barrier_refused(const struct ops_call *o);
 /* After the exclusive creation of a name for n, which may serve as a lock. */

@@ -13,14 +13,7 @@
 #include <unistd.h>
 
 /* Fields of /proc/PID/stat, as proc(5) numbers them. */
-enum {
-	STAT_NAME = 2,
-	STAT_STATE = 3,
-	STAT_PARENT = 4,
-	STAT_USER_TICKS = 14,
-	STAT_SYSTEM_TICKS = 15,
-	STAT_STARTED = 22,
-};
+enum { STAT_NAME = 2, STAT_STATE = 3, STAT_PARENT = 4, STAT_STARTED = 22 };
 
 bool process_proc_is_ours()
 {
@@ -32,7 +25,7 @@ bool process_proc_is_ours()
 
 bool process_can_inspect_all()
 {
-	return process_get(1).id != 0;
+	return process_run_ns(1) != 0;
 }
 
 bool process_exists(pid_t thread)
@@ -50,7 +43,7 @@ pid_t process_session(pid_t thread)
 /* Read the start of a file in /proc/ID as a string, which may be empty. */
 static void read_text(pid_t id, const char *name, char *out, size_t size)
 {
-	char path[64];
+	char path[48];
 	ssize_t len;
 	int fd;
 
@@ -66,18 +59,15 @@ static void read_text(pid_t id, const char *name, char *out, size_t size)
 struct process process_get(pid_t thread)
 {
 	struct process p = {.id = thread};
-	char name[32], text[1024];
+	char text[1024];
 	const char *at;
 
-	(void)snprintf(name, sizeof(name), "task/%d/stat", (int)thread);
-	read_text(thread, name, text, sizeof(text));
+	read_text(thread, "stat", text, sizeof(text));
 	at = strrchr(text, ')'); /* the name may contain anything */
 	for (int field = STAT_NAME + 1; at && (at = strchr(at, ' ')); field++) {
 		at++;
 		if (field == STAT_STATE)
-			p.is_asleep = *at != 'R' && *at != 'D';
-		if (field == STAT_USER_TICKS || field == STAT_SYSTEM_TICKS)
-			p.ticks += strtoull(at, nullptr, 10);
+			p.is_runnable = *at == 'R';
 		if (field == STAT_PARENT)
 			p.parent = (pid_t)strtol(at, nullptr, 10);
 		if (field == STAT_STARTED) {
@@ -86,6 +76,14 @@ struct process process_get(pid_t thread)
 		}
 	}
 	return (struct process){};
+}
+
+uint64_t process_run_ns(pid_t thread)
+{
+	char text[32];
+
+	read_text(thread, "schedstat", text, sizeof(text));
+	return strtoull(text, nullptr, 10);
 }
 
 bool process_is_of_user(pid_t id, uid_t uid)

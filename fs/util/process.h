@@ -14,24 +14,25 @@ struct process {
 	pid_t id;
 	pid_t parent;
 	uint64_t started; /* in clock ticks since the boot */
-	uint64_t ticks;   /* of processor time that it has used */
-	bool is_asleep;   /* it waits interruptibly, is stopped, or has ended */
+	bool is_runnable; /* it is running, or waits only for a processor */
 };
 
 /* Return false if /proc belongs to another PID namespace, and would describe
  * unrelated processes. */
 bool process_proc_is_ours();
 
-/* Return true if it also shows the processes of other users. */
+/* Return true if it also shows the state and time of other users' threads. */
 bool process_can_inspect_all();
 
 /* Return false if a thread has ended. This does not need /proc. */
 bool process_exists(pid_t thread);
 /* Return the session (setsid(2)) of a thread. */
 pid_t process_session(pid_t thread);
-/* Describe one thread, which may be a process's first; all members are 0 if
+/* Describe a process or thread; all members are 0 if
  * that is impossible. */
 struct process process_get(pid_t thread);
+/* Return the processor time that a thread has used, or 0. */
+uint64_t process_run_ns(pid_t thread);
 /* Return true if a process belongs to this user. */
 bool process_is_of_user(pid_t id, uid_t uid);
 /* Return true if a thread runs flock(1) or a shell. */

@@ -206,7 +206,7 @@ def test_another_host_sees_each_change(sandbox, node, number):
     reader = Mount(sandbox, node, "reader", "allow_other", f"keyfile={key}",
                    *["nocto"] * drawn["is_nocto"],
                    url=start_proxy(sandbox, node, PROXY_FEED_DELAY_MS=drawn["feed_delay_ms"]),
-                   wrapper=["env", "TEST_OLD_KERNEL=1"] * drawn["is_old_kernel"]).start()
+                   wrapper=["env", "TEST_NO_EXPIRY=1"] * drawn["is_old_kernel"]).start()
     writer = Mount(sandbox, node, "writer").start()
     os.umask(0)
     Hosts(random.Random(f"{the_seed}/{number}"), sandbox.dir / "local", f"{writer}/{space}/app",

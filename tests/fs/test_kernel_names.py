@@ -3,12 +3,13 @@
 import ctypes
 import fcntl
 import os
+import re
 import signal
 import struct
 
 import pytest
 
-from tallytest import run, wait_for
+from tallytest import DEADLINE_S, run, wait_for
 from tallytest.files import (
     CREATE,
     NOBODY,
@@ -24,15 +25,17 @@ from tallytest.files import (
 )
 from tallytest.mount import LINUX, Mount, allow_mounts_by_users, start_confined, start_proxy
 
-SYS_OPENAT2, AT_FDCWD, RESOLVE_CACHED = 437, -100, 0x20
+SYS_OPENAT2, RESOLVE_CACHED = 437, 0x20
+LIBC = ctypes.CDLL(None)
 CAN_EXPIRE = LINUX >= (6, 5)
 
 
 def is_cached(path):
     """Return whether the kernel can resolve a path without a request."""
     how = struct.pack("QQQ", os.O_PATH, 0, RESOLVE_CACHED)
-    fd = ctypes.CDLL(None).syscall(SYS_OPENAT2, AT_FDCWD, os.fsencode(path), how,
-                                   ctypes.c_size_t(len(how)))
+    top, name = re.fullmatch(r"(.*?)/((?:keys|blobs)/.*)", path).groups()
+    with opened(top, os.O_PATH) as top_fd:  # another file system may not support that flag
+        fd = LIBC.syscall(SYS_OPENAT2, top_fd, name.encode(), how, ctypes.c_size_t(len(how)))
     if fd >= 0:
         os.close(fd)
     return fd >= 0
@@ -69,14 +72,14 @@ def test_a_loan_ends(mount, space):
 
 
 def test_an_old_kernel_caches_only_directories(sandbox, node):
-    mount = Mount(sandbox, node, "mount", wrapper=["env", "TEST_OLD_KERNEL=1"]).start()
+    mount = Mount(sandbox, node, "mount", wrapper=["env", "TEST_NO_EXPIRY=1"]).start()
     node.tally("set", "dir/file", "1")
     wait_for(lambda: os.stat(f"{mount}/keys/dir/file") and is_cached(f"{mount}/keys/dir"))
     assert not is_cached(f"{mount}/keys/dir/file")
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("wrapper", [[], ["env", "TEST_OLD_KERNEL=1"]], ids=["new", "old"])
+@pytest.mark.parametrize("wrapper", [[], ["env", "TEST_NO_EXPIRY=1"]], ids=["new", "old"])
 def test_a_recall_detaches_no_mount(sandbox, node, wrapper):
     mount = Mount(sandbox, node, "mount", wrapper=wrapper).start().wait_until_caching()
     node.tally("set", "app/dir/hidden", "1")
@@ -152,6 +155,59 @@ def test_a_barrier_is_followed_by_no_old_name_although_the_recall_is_slow(sandbo
     mount.node.api.post("fs/rename", {"from": "old", "to": "new"})
     barrier(f"{mount}/keys")
     assert outcome(os.stat, f"{mount}/keys/old") == "ENOENT"
+
+
+def test_ended_processes_do_not_hold_up_the_recalls_in_another_directory(sandbox, node, mount):
+    def change_all(directory, **operation):
+        node.api.post("txn", {"then": [{"key": f"{directory}/{n}", **operation}
+                                       for n in range(100)]})
+
+    directories = [f"removed{n}" for n in range(10)]
+    for directory in "used", *directories:
+        change_all(directory, op="set", value="1")
+    sync(mount)
+    for n in range(30):
+        join(fork(os.stat, f"{mount}/keys/used/{n}"))
+    for directory in directories:
+        assert len(os.listdir(f"{mount}/keys/{directory}")) == 100
+        change_all(directory, op="delete")
+    barrier = sandbox.spawn("sync", mount)
+    assert barrier.wait(DEADLINE_S) == 0
+    assert outcome(os.stat, f"{mount}/keys/removed9/0") == "ENOENT"
+
+
+def create_files_in_parallel(top):
+    join(*(fork(put, f"{top}/new{n}", b"1") for n in range(6)))
+
+
+def make_directories_in_parallel(top):
+    join(*(fork(os.mkdir, f"{top}/new{n}") for n in range(6)))
+
+
+def run_a_program(top):
+    """The shell looks it up, and then waits in vfork(2) until its child has opened it."""
+    run("dash", "-c", "tool", env={"PATH": f"{top}:/usr/bin"})
+
+
+@pytest.mark.skipif(not CAN_EXPIRE, reason="needs Linux 6.5")
+@pytest.mark.parametrize("work", [create_files_in_parallel, make_directories_in_parallel,
+                                  run_a_program])
+def test_work_does_not_wait_for_a_loan_to_run_out(node, late, work):
+    def ends_within_a_loan(n):
+        top = f"{late}/keys/{n}"
+        for name in "other", "tool":
+            node.api.post("set", {"key": f"{n}/{name}", "value": "#!/bin/sh\n"})
+        node.api.post("fs/setattr", {"path": f"{n}/tool", "perm": "0755"})
+        node.tally("mkdir", f"witness{n}")
+        sync(late)
+        borrow(f"{late}/keys/witness{n}")
+        borrow(f"{top}/other")
+        node.api.post("set", {"key": f"{n}/other", "value": "changed"})
+        work(top)
+        return is_cached(f"{late}/keys/witness{n}")
+
+    # A stall of the machine may spoil some attempts.
+    assert sum(ends_within_a_loan(n) for n in range(8)) >= 4
 
 
 @pytest.mark.parametrize("target", ["dir/new", "other/new"])
@@ -237,6 +293,26 @@ def test_a_command_meets_the_new_mode(node, late, name):
         borrow(f"{late}/keys/dir/file")
         node.api.post("fs/setattr", {"path": name, "perm": mode})
         join(fork(read_as_a_user, expected))
+
+
+def test_a_command_runs_a_file_that_has_just_become_executable(node, late):
+    node.tally("set", "dir/tool", "#!/bin/sh\necho ran")
+    borrow(f"{late}/keys/dir/tool")
+    node.api.post("fs/setattr", {"path": "dir/tool", "perm": "0755"})
+    assert run(f"{late}/keys/dir/tool").out == "ran\n"
+
+
+@pytest.mark.parametrize("command, result", [("cat", "new"), ("mkdir", "File exists")])
+def test_a_command_finds_a_name_in_a_directory_that_has_replaced_another(node, late, command,
+                                                                         result):
+    for name in "app", "next":
+        node.tally("mkdir", name)
+    node.tally("set", "next/file", "new")
+    borrow(f"{late}/keys/app")
+    node.api.post("fs/rename", {"from": "app", "to": "previous"})
+    node.api.post("fs/rename", {"from": "next", "to": "app"})
+    done = run(command, f"{late}/keys/app/file", status=None)
+    assert result in done.out + done.err
 
 
 def test_a_command_lists_a_new_topic(node, late):

@@ -32,7 +32,7 @@ bool tally_order_is_forced(void)
 
 bool tally_old_kernel_is_forced(void)
 {
-	return getenv("TEST_OLD_KERNEL") != NULL;
+	return getenv("TEST_NO_EXPIRY") != NULL;
 }
 
 unsigned tally_batch_entries(unsigned usual)
