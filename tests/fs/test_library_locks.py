@@ -15,8 +15,11 @@ from tallytest import DEADLINE_S, SOURCE, run, wait_for
 from tallytest.files import NOBODY, become, fork, join, put
 from tallytest.mount import Mount, start_proxy
 
+needs_libtally = pytest.mark.skipif(os.environ.get("enable_sanitizers", "no") != "no",
+                                    reason="Python cannot load a sanitized libtally")
 
-@pytest.fixture(params=[Libtally, Python])
+
+@pytest.fixture(params=[pytest.param(Libtally, marks=needs_libtally), Python])
 def library(request):
     return request.param
 
@@ -59,7 +62,8 @@ def test_every_mount_catches_up(sandbox, node, library):
 
 
 @pytest.mark.parametrize("library, options", [
-    (Libtally, {"flags": 0}), (Python, {"wait": 0}), (Python, {"shared": True})],
+    pytest.param(Libtally, {"flags": 0}, marks=needs_libtally),
+    (Python, {"wait": 0}), (Python, {"shared": True})],
     ids=["C try", "Python try", "Python shared"])
 def test_every_kind_of_lock_is_a_barrier(sandbox, node, library, options):
     node.tally("set", "data", "1")
