@@ -427,8 +427,7 @@ void kernel_name_settle(struct kernel_names *k, const struct caller *c)
 	unlock(k);
 }
 
-/* Return a recall up to this number that keeps dir's gate closed, or nullptr.
- */
+/* Return a recall up to this number that closes dir's gate, or nullptr. */
 static const struct recall *find_gate(
     struct kernel_names *k, const struct inode *dir, uint64_t last)
 {
