@@ -87,7 +87,7 @@ static void break_cycle(
 static void detach_twins(struct inode_table *t, const struct inode *n,
     const struct inode *dir, const char *name)
 {
-	for (struct inode *twin = table_next_twin(t, n->ino, NULL); twin;
+	for (struct inode *twin = table_next_twin(t, n->ino, nullptr); twin;
 	     twin = table_next_twin(t, n->ino, twin))
 		if (twin != n && (!inode_is_same_directory(twin->parent, dir) ||
 				     strcmp(twin->name, name) != 0))
@@ -182,9 +182,9 @@ static struct inode *enter_row(
 static struct inode *find_directory(
     struct inode_table *t, const struct inode_where *w, struct inode *old)
 {
-	struct inode *found = NULL;
+	struct inode *found = nullptr;
 
-	for (struct inode *n = table_next_twin(t, w->ino, NULL); n;
+	for (struct inode *n = table_next_twin(t, w->ino, nullptr); n;
 	     n = table_next_twin(t, w->ino, n)) {
 		if (n == old)
 			return n;
@@ -203,11 +203,11 @@ static bool is_newer(const struct inode *n, const struct inode_where *w)
 
 static bool has_newer_twin(struct inode_table *t, const struct inode_where *w)
 {
-	const struct inode *n = table_next_twin(t, w->ino, NULL);
+	const struct inode *n = table_next_twin(t, w->ino, nullptr);
 
 	while (n && !is_newer(n, w))
 		n = table_next_twin(t, w->ino, n);
-	return n != NULL;
+	return n != nullptr;
 }
 
 /* Return true if old, which has w's name or is NULL, is a directory without a
@@ -245,7 +245,7 @@ static struct inode *new_entry(struct inode_table *t,
 	const uint64_t id =
 	    choose_id(t, w->kind == TALLY_KIND_FILE ? 0 : w->ino);
 	struct inode *n =
-	    table_add(t, id, NULL, w->parent->space, w->kind, w->ino);
+	    table_add(t, id, nullptr, w->parent->space, w->kind, w->ino);
 
 	if (twin)
 		n->st_ino = inode_st_ino(twin);
@@ -263,12 +263,12 @@ static struct inode *enter_entry(
     struct inode_table *t, const struct inode_where *w)
 {
 	struct inode *old = table_find_name(t, w->parent, w->name);
-	const struct inode *twin = table_next_twin(t, w->ino, NULL);
+	const struct inode *twin = table_next_twin(t, w->ino, nullptr);
 	struct inode *n = twin ? find_directory(t, w, old)
 			       : table_find(t, INODE_BY_INO, w->ino);
 
 	if (old && old->is_pending && !old->is_detached && !w->is_created)
-		return old == n ? old : NULL;
+		return old == n ? old : nullptr;
 	if (!n && is_same_by_name(old, w)) {
 		renumber(t, old, w->ino);
 		return old;
@@ -278,9 +278,9 @@ static struct inode *enter_entry(
 	if (n && n == old && !n->is_detached)
 		return n;
 	if (is_contradicted(t, w, old, n))
-		return NULL;
+		return nullptr;
 	if (w->is_unrequested && (old || n || twin))
-		return NULL;
+		return nullptr;
 	return n ? n : new_entry(t, w, twin);
 }
 
@@ -359,7 +359,7 @@ struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
 	table_lock(t);
 	n = w->row ? enter_row(t, w) : enter_entry(t, w);
 	if (n == w->parent)
-		n = NULL;
+		n = nullptr;
 	if (n) {
 		n->refs++;
 		w->is_new = n->is_detached ||
@@ -629,8 +629,8 @@ bool inode_forget_extra(struct inode_table *t, struct inode *n)
 	bool had_extra;
 
 	table_lock(t);
-	had_extra = n->extra_contended_ms != NULL;
-	n->extra_contended_ms = NULL;
+	had_extra = n->extra_contended_ms != nullptr;
+	n->extra_contended_ms = nullptr;
 	table_unlock(t);
 	return had_extra;
 }
@@ -665,6 +665,7 @@ void inode_each_pending(struct inode_table *t, const struct inode *dir,
 	table_lock(t);
 	list_each(p, &t->pending)
 	{
+		/* NOLINTNEXTLINE(bugprone-casting-through-void): idiomatic C */
 		const struct inode *n = list_of(p, struct inode, pending);
 
 		if (inode_is_same_directory(n->parent, dir) && !n->is_detached)
@@ -686,6 +687,7 @@ static int prepend(
 	if (slash)
 		path[--*start] = '/';
 	*start -= len;
+	/* NOLINTNEXTLINE(bugprone-not-null-terminated-result): more follows */
 	memcpy(path + *start, name, len);
 	return 0;
 }
@@ -732,11 +734,11 @@ int inode_address(struct inode_table *t, const struct inode *n,
 
 static bool are_names_locked(struct inode_table *t, const struct inode *dir)
 {
-	const struct inode *n = table_next_twin(t, dir->ino, NULL);
+	const struct inode *n = table_next_twin(t, dir->ino, nullptr);
 
 	while (n && !n->has_locked_names)
 		n = table_next_twin(t, dir->ino, n);
-	return n != NULL;
+	return n != nullptr;
 }
 
 int inode_lock_names(struct inode_table *t, const struct caller *c,
@@ -771,11 +773,11 @@ bool inode_has_twin(struct inode_table *t, const struct inode *dir)
 	const struct inode *n;
 
 	table_lock(t);
-	n = table_next_twin(t, dir->ino, NULL);
+	n = table_next_twin(t, dir->ino, nullptr);
 	if (n == dir)
 		n = table_next_twin(t, dir->ino, n);
 	table_unlock(t);
-	return n != NULL;
+	return n != nullptr;
 }
 
 /* --- recovery */
@@ -819,7 +821,7 @@ void inode_table_forget_numbers(struct inode_table *t)
 {
 	table_lock(t);
 	file_forget_numbers();
-	for (struct inode *n = NULL; (n = inode_hash_next(&t->hash, n));) {
+	for (struct inode *n = nullptr; (n = inode_hash_next(&t->hash, n));) {
 		n->name_revision = 0;
 		doubt(t, n);
 		if (n->row || n->is_pending)

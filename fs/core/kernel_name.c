@@ -268,6 +268,7 @@ unsigned kernel_name_lend(struct kernel_names *k, pid_t thread,
 
 static struct recall *recall_of(struct list *link)
 {
+	/* NOLINTNEXTLINE(bugprone-casting-through-void): idiomatic C */
 	return list_of(link, struct recall, link);
 }
 
