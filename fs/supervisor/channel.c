@@ -171,7 +171,8 @@ static void channel_touch(volatile uint8_t *buf)
 }
 
 /* Take the turn and read a request. Returns its length, or 0 if the session has
- * ended. ENODEV reports an unmount, and ENOENT a request that was withdrawn. */
+ * ended. ENODEV reports an unmount, ECONNABORTED a request that one has
+ * overtaken, and ENOENT a request that was withdrawn. */
 static size_t channel_read(void *buf, size_t size)
 {
 	const int fd = fuse_session_fd(state.se);
@@ -185,7 +186,8 @@ static size_t channel_read(void *buf, size_t size)
 	while (len < 0 && !fuse_session_exited(state.se)) {
 		channel_spin(fd);
 		len = read(fd, buf, size);
-		if (len >= 0 || errno == EINTR || errno == ENOENT)
+		if (len >= 0 || errno == EINTR || errno == ENOENT ||
+		    errno == ECONNABORTED)
 			continue;
 		state.error = errno == ENODEV ? 0 : errno;
 		fuse_session_exit(state.se);
