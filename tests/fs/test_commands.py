@@ -19,7 +19,8 @@ from tallytest.conditions import deal
 from tallytest.files import APPEND, become, exchange, fork, get, join, opened, outcome, put
 from tallytest.mount import Mount, start_proxy
 
-STEPS = int(os.environ.get("TEST_STEPS") or 1000) // 4
+IS_EMULATED = "TEST_OLD_KERNEL" in os.environ  # tests/kernel/vm is ten times slower
+STEPS = int(os.environ.get("TEST_STEPS") or (300 if IS_EMULATED else 1000)) // 4
 RUNS = 6
 TREES = 40
 USER = 1
