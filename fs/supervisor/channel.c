@@ -186,10 +186,10 @@ static size_t channel_read(void *buf, size_t size)
 	while (len < 0 && !fuse_session_exited(state.se)) {
 		channel_spin(fd);
 		len = read(fd, buf, size);
-		if (len >= 0 || errno == EINTR || errno == ENOENT ||
-		    errno == ECONNABORTED)
+		if (len >= 0 || errno == EINTR || errno == ENOENT)
 			continue;
-		state.error = errno == ENODEV ? 0 : errno;
+		if (errno != ENODEV && errno != ECONNABORTED)
+			state.error = errno;
 		fuse_session_exit(state.se);
 	}
 	state.reader = 0;
