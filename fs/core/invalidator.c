@@ -74,6 +74,7 @@ struct invalidator {
 	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
 	uint64_t revision;  /* argument of the visitors below */
 	uint64_t moved;     /* likewise: the number of a renamed directory */
+	bool is_of_attributes; /* the event, which then replaces no entry */
 	struct tally_backoff backoff;
 	tally_msec warned_ms; /* 0 = not since the last feed */
 	int warned_err;
@@ -141,7 +142,7 @@ static void recall_name(
 {
 	if (n->row || n->is_pending || f->revision <= n->name_revision)
 		return;
-	if (is_exact && is_name) {
+	if (is_exact && is_name && !f->is_of_attributes) {
 		inode_doubt_name(f->fs->inodes, n);
 		return;
 	}
@@ -349,6 +350,7 @@ int invalidator_apply(struct invalidator *f, const struct tally_event *e)
 	if (e->kind == TALLY_EVENT_LOST)
 		return TALLY_ERANGE;
 	f->revision = e->revision;
+	f->is_of_attributes = e->kind == TALLY_EVENT_ATTR;
 	f->current_ms = e->kind == TALLY_EVENT_PROGRESS && e->revision >= e->ino
 			    ? tally_clock_mono_ms()
 			    : 0;

@@ -172,6 +172,9 @@ int ops_barrier_open(struct ops_call *o)
 		return TALLY_ENOQUORUM;
 	if (err)
 		return err;
+	/* A creation verifies the path of its directory by itself. */
+	if (o->c.holds_directory)
+		return finish(o, false);
 	/* This may be the kernel's second and last attempt. */
 	if (was_refused_within(o, RECENT_MS))
 		return finish(o, false);

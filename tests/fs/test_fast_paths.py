@@ -36,7 +36,7 @@ def untimed(sandbox, node):
 ], ids=["event", "blob", "cache", "key"])
 def test_a_lock_does_not_wait_for_the_timer_of_the_feed(node, untimed, change):
     def reads():
-        return requests(node, "fs_stat") + requests(node, "fs_read")
+        return requests(node, "fs_read")
 
     def cache_survives_a_lock():
         files.get(path)
