@@ -4,7 +4,7 @@
  * invalidation map, detaches inodes that were renamed or removed, and recalls
  * attributes and names (kernel_name.h) from the kernel.
  *
- * Missing names are not cached, but see attr_cache_is_absent(). While the feed
+ * attr_cache_is_absent() decides which missing names are cached. While the feed
  * is disconnected, nothing is.
  *
  * The kernel would retain a removed name that is never looked up again, and so
